@@ -18,7 +18,7 @@ public struct Generation: Hashable, Comparable, Sendable {
 
     /// The lowest term of this generation. No leader is elected in this term, which is reserved for the
     /// document that starts the generation.
-    var firstTerm: Term { number * Generation.length }
+    public var firstTerm: Term { number * Generation.length }
 
     /// Returns the generation that follows this one when the member with `instance` (the ID of its state
     /// directory) starts it. The number includes a hash of `instance`, because the two sides of a partition

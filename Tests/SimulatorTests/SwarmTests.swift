@@ -44,6 +44,10 @@ struct SwarmTests {
         #expect(simulation(757_786_471, minutes: 10).run().violation == nil)
     }
 
+    @Test(.tags(.longSweep)) func aForcedQuorumContinuesATimelineThatItsDocumentLacks() {
+        #expect(simulation(757_786_703, minutes: 10).run().violation == nil)
+    }
+
     @Test func aFreezeCountsWhoseAnswerIsOlderThanAnAbandonedUpgrade() {
         #expect(regression(158_424_434, minutes: 2).run().violation == nil)
     }

@@ -275,6 +275,9 @@ struct Words {
         if let text = command["settled"] {
             report.finalWALPosition = text == "none" ? nil : try position(text)
         }
+        if let fork = try command["forked"].map(position), let end = report.finalWALPosition {
+            report.forks = [TimelineFork(parent: fork.timeline, child: end.timeline, lsn: fork.lsn)]
+        }
         if let text = command["at"] { report.position = text == "none" ? nil : try position(text) }
         if let from = command["streaming"] {
             report.streaming = from != "none"

@@ -382,6 +382,7 @@ final class PostgresModel {
         report.replayed = whole.lsn
         if server.phase == .standby, !server.isGateOpen, server.receiver == nil {
             report.finalWALPosition = report.position
+            report.forks = world.wal.forks(leadingTo: directory.log).suffix(TimelineFork.mostRecorded)
             report.hasReplayedAll = true
             if whole != position { report.begunRecordEnd = position.lsn }
         }

@@ -250,6 +250,7 @@ final class StatusQuery {
             return
         }
         report.finalWALPosition = position
+        report.forks = wal.history(timeline)?.forks(leadingTo: timeline).suffix(TimelineFork.mostRecorded)
         guard report.hasReplayedAll, let whole = facts.replayed else { return }
         let lastWhole = WALPosition(timeline: timeline, lsn: whole)
         report.begunRecordEnd =

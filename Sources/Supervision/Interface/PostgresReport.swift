@@ -53,6 +53,9 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     /// running and all local WAL has been replayed. After a clean shutdown it is the end of the shutdown
     /// checkpoint. It is nil whenever the end is not certain (protocol: Freeze).
     public var finalWALPosition: WALPosition?
+    /// The latest timeline switches that lead to a standby's `finalWALPosition`, oldest first. It is nil
+    /// while that position is not known, and if its timeline has no history file.
+    public var forks: [TimelineFork]?
     /// An upper bound for the end of the WAL: no complete record in pg_wal ends later. It is set on a standby
     /// that receives no WAL, until replay has reached the end and `finalWALPosition` is known. It is nil if
     /// the files give no answer, and during crash recovery, after which the WAL grows.

@@ -1,16 +1,6 @@
 import Consensus
 
-/// The point at which the timeline `child` branches off from the timeline `parent`, as recorded in a line of
-/// a Postgres timeline history file.
-public struct TimelineFork: Hashable, Codable, Sendable {
-    public var parent: Timeline
-    public var child: Timeline
-    public var lsn: LSN
-
-    public init(parent: Timeline, child: Timeline, lsn: LSN) {
-        (self.parent, self.child, self.lsn) = (parent, child, lsn)
-    }
-
+extension TimelineFork {
     /// Returns the cluster's record (`TimelineRecord`) of this timeline switch. The promotion happened before
     /// the cluster adopted the data, so the record gets epoch 0. An epoch is the Raft term of a promotion,
     /// and no leader has term 0.
@@ -24,8 +14,6 @@ public struct TimelineFork: Hashable, Codable, Sendable {
 /// shared state (protocol: Adopted data). The history of an adopted standby can then be compared with the
 /// cluster's history.
 extension ClusterDocument {
-    private static let mostAdoptedForks = 32
-
     /// Initializes the cluster's list of timelines (`lineages`) with `timeline`, on which the cluster starts,
     /// and with the most recent of its ancestors.
     ///
@@ -33,7 +21,7 @@ extension ClusterDocument {
     mutating func beginHistory(
         on timeline: Timeline, after forks: [TimelineFork], by member: MemberID, _ epoch: Term
     ) {
-        let known = forks.last?.child == timeline ? forks.suffix(Self.mostAdoptedForks) : []
+        let known = forks.last?.child == timeline ? forks.suffix(TimelineFork.mostRecorded) : []
         let root = known.first?.parent ?? timeline
         lineages = [TimelineRecord(epoch: 0, timeline: root, parent: nil, member: member, status: .open)]
         lineages += known.map { $0.lineage(of: member) }

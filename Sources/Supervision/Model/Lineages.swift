@@ -14,6 +14,21 @@ public enum HistoryRelation: Hashable, Sendable {
     case unknown
 }
 
+/// The point at which the timeline `child` branches off from the timeline `parent`, as recorded in a line of
+/// a Postgres timeline history file.
+public struct TimelineFork: Hashable, Codable, Sendable {
+    /// The most switches of one history file that are copied into the cluster document.
+    public static let mostRecorded = 32
+
+    public var parent: Timeline
+    public var child: Timeline
+    public var lsn: LSN
+
+    public init(parent: Timeline, child: Timeline, lsn: LSN) {
+        (self.parent, self.child, self.lsn) = (parent, child, lsn)
+    }
+}
+
 /// A range of a member's WAL that is not part of the cluster's timeline history, such as the WAL that a
 /// failed primary never sent to a standby (protocol: Rejoining).
 public struct WALDivergence: Hashable, Codable, Sendable, CustomStringConvertible {

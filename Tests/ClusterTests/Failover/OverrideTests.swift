@@ -22,6 +22,40 @@ extension RealPostgres {
             try cluster.destroy()
         }
 
+        @Test("The survivor continues on a timeline that its Postgres followed while its agent was down")
+        func unrecordedTimeline() throws {
+            let cluster = try Arena.makeCluster(lease: Arena.longLease)
+            defer { _ = try? cluster.destroy() }
+            let (old, standbys) = try cluster.startUntilReady()
+            let (new, left) = (standbys[0], standbys[1])
+            try left.signalAgent(SIGKILL)
+            _ = try left.waitForAgent(within: Arena.timeout)
+            try old.order("switchover", "--to", new.name)
+            _ = try new.value("create table after_switchover as select 1", at: new.database)
+            // The former primary passes the new timeline on to the survivor, which still streams from it.
+            try cluster.until("\(left.name) has the table", within: Arena.timeout) {
+                try left.value("select to_regclass('after_switchover')", at: left.database) != nil
+            }
+            try [old, new].losePower()
+            try left.start()
+
+            try cluster.until("the survivor names the way out", within: Arena.timeout) {
+                try left.command("status").output.contains("matriarch quorum force")
+            }
+            let plan = try left.order("quorum", "force", "--dry-run")
+            #expect(plan.output.contains("outside the timeline history"), "\(plan.output)")
+            try left.order("quorum", "force", "--yes")
+            try cluster.until(.primary(is: left.name), seenBy: [left], within: Arena.timeout)
+            _ = try left.value("insert into after_switchover values (2)", at: left.entrance)
+
+            for node in [old, new] {
+                try node.returnPower()
+                try cluster.until("\(node.name) has both rows", within: Arena.timeout) {
+                    (try? node.value("select count(*) from after_switchover", at: node.database)) == "2"
+                }
+            }
+        }
+
         private func loseTheMajority(_ cluster: Cluster) throws {
             let primary = try cluster.primary()
             let writer = Writer(through: cluster.entrances)

@@ -70,8 +70,7 @@ extension Node {
                     + "WAL position; waiting for \(missing(document, promotion))")
         }
         let isBound = document.durability.isQuorum && override == nil
-        let overtaken = isBound || override != nil ? nil : overtakenMember(document, promotion)
-        let positions = frozenPositions(document, promotion).filter { $0.0 != overtaken }
+        let positions = usablePositions(document, promotion, override)
         let best = freshest(positions, document)
         let able = positions.filter { isEligible($0.0, document, promotion, override) }
         let eligible = successor(among: able, document, promotion)
@@ -79,7 +78,8 @@ extension Node {
             return .wait(reason)
         }
         guard let best, let eligible else {
-            return .wait(nobodyMayLead(positions.map(\.0), promotion))
+            return successorOutsideHistory(document, promotion, override).map(PromotionDecision.promote)
+                ?? .wait(nobodyMayLead(positions.map(\.0), promotion))
         }
         if !isBound, let reason = mustWait(for: best.position, document, promotion, since, override) {
             return .wait(reason)
@@ -120,20 +120,28 @@ extension Node {
         return .promote(eligible.member)
     }
 
-    /// Returns the member whose unfinished promotion must not be continued, or nil if there is none.
+    /// Returns the members of `frozenPositions` whose WAL the failover may continue.
     ///
-    /// With asynchronous replication, that member may have been chosen while a member with more WAL was
-    /// unreachable. If the other member is back, and continuing would lose more than
-    /// `maximum_lag_on_failover`, the choice is made again without the unfinished promotion. No client has
-    /// written on its timeline, so nothing is lost by that.
-    private func overtakenMember(_ document: ClusterDocument, _ promotion: PromotionProgress) -> MemberID? {
+    /// With asynchronous replication, an unfinished promotion may have chosen its member while a member with
+    /// more WAL was unreachable. If the other member is back, and continuing would lose more than
+    /// `maximum_lag_on_failover`, the member of the unfinished promotion is left out. No client has written
+    /// on its timeline, so nothing is lost by that.
+    ///
+    /// That member stays in the list if no other can take over, so that the failover reports its lag. This
+    /// includes a successor that has handed the leadership back, as a member that runs Matriarch 0.5 does.
+    func usablePositions(
+        _ document: ClusterDocument, _ promotion: PromotionProgress, _ override: OperatorOverride?
+    ) -> [(MemberID, WALPosition)] {
         let frozen = frozenPositions(document, promotion)
-        guard let (member, position) = frozen.first(where: { document.isOnUnconfirmedTimeline($1, of: $0) }),
-            let other = document.freshest(of: frozen.filter { $0.0 != member }),
-            other.position.lsn > position.lsn
-        else { return nil }
-        let lag = position.lsn.behind(furthestKnown(other.position, document, promotion).lsn)
-        return lag > document.maximumLagOnFailover ? member : nil
+        let others = frozen.filter { !document.isOnUnconfirmedTimeline($1, of: $0) }
+        guard !document.durability.isQuorum,
+            let (_, begun) = frozen.first(where: { document.isOnUnconfirmedTimeline($1, of: $0) }),
+            others.contains(where: { $1.lsn > begun.lsn }),
+            begun.lsn.behind(furthestKnown(begun, document, promotion).lsn) > document.maximumLagOnFailover
+        else { return frozen }
+        let able = others.filter { isEligible($0.0, document, promotion, override) }
+        guard let next = successor(among: able, document, promotion)?.member else { return frozen }
+        return override == nil && wasRecentlyOfferedLeadership(next) ? frozen : others
     }
 
     /// Returns the member of `frozen` that has the most WAL, or nil if the list is empty. `isPreferred`
@@ -239,7 +247,7 @@ extension Node {
     /// Whether `member` may be promoted, however much WAL it has. It must be a voter in the primary region,
     /// must not be excluded by its tags or by the override, and must have reported no obstacle to its
     /// promotion.
-    private func isEligible(
+    func isEligible(
         _ member: MemberID, _ document: ClusterDocument, _ promotion: PromotionProgress,
         _ override: OperatorOverride? = nil
     ) -> Bool {
@@ -341,6 +349,9 @@ extension Node {
             // The LSNs are compared too, because a position on the timeline of an unfinished promotion is
             // "fresher" than all of the primary's WAL, however much of that WAL it lacks.
             if document.isFresher(position, than: known) || position.lsn > known.lsn { known = position }
+        }
+        for (_, position) in frozenPositions(document, promotion) where position.lsn > known.lsn {
+            known = position
         }
         // The member that was promoted to the current timeline had at least the WAL up to the timeline's
         // switch LSN, whether or not it ever reported that position.

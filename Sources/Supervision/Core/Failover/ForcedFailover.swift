@@ -79,7 +79,7 @@ extension Node {
         case .promote(let member): target = member
         case .pull: target = me
         }
-        let loss = knownLoss(document)
+        let loss = knownLoss(document, override)
         let lines =
             loss + [
                 "\(target) will be promoted with all the WAL that it can fetch from the reachable members"
@@ -152,18 +152,19 @@ extension Node {
 
     /// Returns lines that describe what a forced failover is known to lose: the bytes of WAL that the
     /// responding members lack, and how many seconds ago each missing member was last heard.
-    private func knownLoss(_ document: ClusterDocument) -> [String] {
+    private func knownLoss(_ document: ClusterDocument, _ override: OperatorOverride) -> [String] {
         guard let promotion = leadership?.promotion else { return [] }
         let here = frozenPositions(document, promotion)
-        guard let best = document.freshest(of: here) else { return [] }
+        let usable = usablePositions(document, promotion, override)
+        guard let best = document.freshest(of: usable) else { return [] }
         let known = furthestKnown(best.position, document, promotion)
         let away = document.members.map(\.id).filter { member in
             document.member(member)?.kind == .data && !here.contains { $0.0 == member }
         }
         // WAL that this leader has tried and failed to fetch counts as lost, like the WAL of an unreachable
         // member.
-        let held = document.freshest(of: here.filter { !promotion.pulled.contains($0.0) }) ?? best
-        let unfetched = here.filter { document.isFresher($0.1, than: held.position) }
+        let held = document.freshest(of: usable.filter { !promotion.pulled.contains($0.0) }) ?? best
+        let unfetched = usable.filter { document.isFresher($0.1, than: held.position) }
         return lossText(held: held, known: known, away: away, document)
             + unfetched.map { "\($0.0) has WAL up to \($0.1), which \(me) could not fetch" }
     }
@@ -186,6 +187,13 @@ extension Node {
                     + "The available WAL ends at \(held.position) (on \(held.member)), but the last "
                     + "known WAL position is \(known)"
         ]
+        if !document.counts(held.position, of: held.member) {
+            lines = [
+                "the WAL of \(held.member) ends at \(held.position), outside the timeline history that "
+                    + "\(me) has on record. The cluster continues from there. Any writes that this WAL lacks "
+                    + "are lost, and their amount is not known"
+            ]
+        }
         lines += away.map { "\($0) is not reachable: \(lastHeard(of: $0))" }
         if let last = document.primary?.member, away.contains(last) {
             let age =

@@ -166,6 +166,14 @@ extension Node {
         position(of: member).map { document.counts($0, of: member) } ?? true
     }
 
+    /// Returns the members of `heard` with whose data the cluster can continue. WAL outside the recorded
+    /// history is used only if no member has any other.
+    private func holders(among heard: [MemberID], _ document: ClusterDocument) -> [MemberID] {
+        let valid = heard.filter(holdsValidData)
+        let recorded = valid.filter { isPartOfHistory($0, document) }
+        return recorded.isEmpty ? valid.filter(isFit) : recorded
+    }
+
     private func position(of member: MemberID) -> WALPosition? {
         member == me
             ? postgres.report?.position ?? postgres.report?.finalWALPosition
@@ -184,7 +192,8 @@ extension Node {
     ) -> SurvivorRoles {
         var rest = SurvivorRoles(region: region)
         let there = heard.compactMap(document.member).filter { $0.region == region && !$0.isLeaving }
-        let whole = there.filter { holdsValidData($0.id) && isPartOfHistory($0.id, document) }
+        let usable = holders(among: heard, document)
+        let whole = there.filter { usable.contains($0.id) }
         let willing = whole.filter { !$0.neverLeads }
         let able = willing.filter { isFit($0.id) } + willing.filter { !isFit($0.id) }
         let barred = whole.filter { $0.kind == .data && $0.neverLeads }
@@ -204,15 +213,16 @@ extension Node {
     private func freshest(
         of members: [MemberID], _ document: ClusterDocument
     ) -> (member: MemberID, position: WALPosition)? {
-        let held = members.filter(holdsValidData).compactMap { member in
+        let held = holders(among: members, document).compactMap { member in
             position(of: member).map { (member, $0) }
         }
-        return document.freshest(of: held)
+        return document.freshest(of: held.filter { document.counts($1, of: $0) })
+            ?? WALPosition.furthest(of: held)
     }
 
     /// Returns the error message for the case that no reachable member of `region` has valid data.
     private func nobodyLeft(_ document: ClusterDocument, _ heard: [MemberID], _ region: String) -> String {
-        let others = heard.filter(holdsValidData).compactMap(document.member).map(\.region)
+        let others = holders(among: heard, document).compactMap(document.member).map(\.region)
             .filter { $0 != region }
         let text = "no reachable member of region \(region) holds valid data"
         guard let other = others.min() else { return text }
@@ -355,7 +365,7 @@ extension ClusterDocument {
     /// The number of timeline IDs that a forced quorum skips, multiplied by the forcing member's place in the
     /// member list. The excluded members may continue to promote standbys unnoticed, and would otherwise use
     /// the same IDs.
-    private static let timelinesLeftOut: Timeline = 8
+    static let timelinesLeftOut: Timeline = 8
 
     /// Returns the cluster document that a forced quorum starts with. It has the given voters, synchronous
     /// set and primary region, and lacks the members in `gone`. Any switchover or pause is cancelled.

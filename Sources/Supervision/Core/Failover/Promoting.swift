@@ -106,8 +106,11 @@ extension Rule {
             return member == node.me && node.postgres.report?.finalWALPosition != nil
         },
         action: { node in
-            guard let document = node.document, let position = node.postgres.report?.finalWALPosition else {
+            guard var document = node.document, let position = node.postgres.report?.finalWALPosition else {
                 return .wait(nil)
+            }
+            if !document.counts(position, of: node.me) {
+                document = document.recording(node.postgres.report?.forks ?? [], in: node.raft.term)
             }
             return .reserve(document.reserving(for: node.me, term: node.raft.term, from: position))
         })
