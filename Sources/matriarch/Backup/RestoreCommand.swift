@@ -173,10 +173,10 @@ struct RestoreCommand: Subcommand {
 
     // MARK: Running the restore
 
+    /// - Parameter earlier: why the first repository can't serve the request, if `source` is the second.
     private func restore(
         _ request: RestoreRequest, from source: RestoreSource, _ tool: PgBackRest,
-        _ destination: RestoreDestination,
-        _ process: RestoreProcess
+        _ destination: RestoreDestination, _ process: RestoreProcess, after earlier: String? = nil
     ) throws {
         if request.copy != nil, source.location.hasPrefix("/") {
             try destination.checkApart(from: instance, and: [source.location])
@@ -188,11 +188,13 @@ struct RestoreCommand: Subcommand {
                 programsIn: invocation[.binDirectory], by: tool,
                 isWanted: RestoreProcess.isWanted)
         } catch let error as BackupError {
+            let failure = "\(source.location): \(error)"
             if let other = source.other, RestoreProcess.isWanted() {
-                CommandOutputRecorder.printToStderr(
-                    "warning: \(source.location): \(error); trying \(other.location)\n")
-                return try restore(request, from: other, other.tool(on: instance), destination, process)
+                CommandOutputRecorder.printToStderr("warning: \(failure); trying \(other.location)\n")
+                return try restore(
+                    request, from: other, other.tool(on: instance), destination, process, after: failure)
             }
+            if let earlier { throw BackupError("neither repository can be used. \(earlier). \(failure)") }
             throw request.repository.map(error.explained) ?? error
         }
         let plan = chosen.plan

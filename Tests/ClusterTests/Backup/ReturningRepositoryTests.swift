@@ -47,6 +47,15 @@ extension RealPostgres {
             }
         }
 
+        @Test("A restore that neither repository can serve gives the reason for each")
+        func refusedByBoth() throws {
+            try TwoRepositories.run { both in
+                try both.stage.expectRefusal(
+                    ["--to-time", "2 days ago"], saying: "neither repository can be used. \(both.first): ")
+                try both.stage.expectRefusal(["--to-time", "2 days ago"], saying: ". \(both.second): ")
+            }
+        }
+
         @Test("A restore warns if its target time lies between the end of a segment and its late arrival")
         func lateSegment() throws {
             try TwoRepositories.run { both in
