@@ -96,7 +96,7 @@ extension Node {
     /// Handles `matriarch resume` on the Raft leader.
     mutating func handleResumeCommand(_ document: ClusterDocument) -> CommandAnswer {
         guard document.pause != nil else {
-            return CommandAnswer(verdict: .accepted, lines: ["the cluster is not paused"])
+            return CommandAnswer(verdict: .accepted, lines: ["there is no pause to end"])
         }
         guard raft.canPropose else {
             return .tryAgain("another change of the cluster's configuration is still in progress")

@@ -243,7 +243,14 @@ extension Node {
         where document.historyRelation(of: place) == .current && document.isFresher(place, than: known) {
             known = place
         }
-        return lossText(held: held, known: known, away: gone, document)
+        var lines = lossText(held: held, known: known, away: gone, document)
+        let candidates = gone.filter { mayLead($0, document) }
+        if let last = document.primary?.member, heard.contains(last), !candidates.isEmpty {
+            lines.append(
+                "a member that is not reachable (\(names(candidates))) may have replaced \(last) as the "
+                    + "primary, unknown to \(me). Any writes that such a primary has accepted are lost")
+        }
+        return lines
     }
 
     /// Returns the lines that tell the operator the result and the risks of the forced quorum.
