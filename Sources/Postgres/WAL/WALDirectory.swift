@@ -151,25 +151,32 @@ package struct WALDirectory {
     /// Removes the history files that would make a starting standby follow the wrong timeline. Postgres
     /// follows the newest timeline whose history file it finds.
     ///
-    /// - Parameter limit: the newest timeline that may be followed, or nil while the cluster's history is
-    ///   unknown.
-    /// - Parameter history: all timelines that may be followed, or nil while the cluster's history is
-    ///   unknown.
+    /// A standby keeps every timeline of which it has WAL, unless that timeline is `abandoned`. Postgres
+    /// follows its upstream server to new timelines and acknowledges commits on them while the agent is down.
+    /// So `limit` and `history` may be out of date, and must never hide such WAL.
+    ///
+    /// - Parameter limit: the newest timeline of the cluster's history, or nil while that is unknown.
+    /// - Parameter history: all timelines of the cluster's history, or nil while they are unknown.
+    /// - Parameter abandoned: the timelines that the cluster is known to have given up.
     /// - Returns: the timelines whose history files were removed or replaced with placeholders.
     package func sanitize(
-        for control: ControlData, limit: Timeline?, history known: [Timeline]? = nil
+        for control: ControlData, limit: Timeline?, history known: [Timeline]? = nil,
+        abandoned: [Timeline] = []
     ) throws(SystemError) -> [Timeline] {
         let own = control.timeline
+        let received = Set(try Files.list(path).compactMap(WALNames.timeline(ofSegment:)))
+            .subtracting(abandoned)
         let allowed = try historyTimelines().filter {
-            $0 > own && $0 <= limit ?? .max && known?.contains($0) ?? true
+            $0 > own && (received.contains($0) || $0 <= limit ?? .max && known?.contains($0) ?? true)
         }
         // A former primary keeps no newer history file. It must first replay its own WAL to the end, so that
         // the agent detects any WAL that has diverged from the cluster's history.
         let newest =
             control.wasRecovering ? newestFollowableTimeline(from: control, among: allowed) ?? own : own
+        let kept = known.map { $0 + [newest] + (history(newest)?.branches.map(\.timeline) ?? []) }
         let strangers = try removeHistories { timeline in
             timeline > newest
-                || (timeline > own && known?.contains(timeline) == false && history(timeline)?.start != nil)
+                || (timeline > own && kept?.contains(timeline) == false && history(timeline)?.start != nil)
         }
         // Postgres stops searching at the first missing history file. So each removed file below `newest` is
         // replaced with a placeholder.

@@ -207,11 +207,13 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     public var credentials: Credentials
     public var lease: Duration
     public var isPrimary: Bool
-    /// The newest timeline that Postgres may follow when it starts. It is nil while unknown.
+    /// The newest timeline in `history`. It is nil while unknown.
     public var timeline: Timeline?
-    /// The timelines of the cluster's history. Postgres may follow only these timelines when it starts. It is
-    /// nil while the history is unknown.
+    /// The timelines of the cluster's history. When Postgres starts, it may follow these timelines, and
+    /// others only if it already has WAL of them. It is nil while the history is unknown.
     public var history: [Timeline]?
+    /// The timelines that the cluster has given up. Postgres does not enter them when it starts.
+    public var abandonedTimelines: [Timeline] = []
     /// Whether the agent last left the data directory as a standby's. If standby.signal is then missing,
     /// somebody else has run Postgres on the data, and the start fails with the result `impossible`.
     public var isKnownStandby = false

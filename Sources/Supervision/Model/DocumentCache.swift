@@ -123,6 +123,9 @@ extension ClusterDocument {
             memberAddresses: members.map(\.address).sorted(), slots: slots,
             credentials: workingCredentials, lease: lease, isPrimary: isPrimary,
             timeline: newest, history: newest.map { active.contains($0) ? active : [$0] + active })
+        // A timeline that is only reserved in this document may have been opened in a later one.
+        configuration.abandonedTimelines =
+            lineages.filter { $0.status != .reserved && !active.contains($0.timeline) }.map(\.timeline)
         configuration.memberNames = members.map(\.id.name)
         configuration.unaliasedAddresses = unaliasedAddresses
         configuration.membersWithoutData = membersWithoutData

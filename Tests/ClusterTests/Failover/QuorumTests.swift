@@ -67,6 +67,39 @@ extension RealPostgres {
             }
         }
 
+        @Test("A commit survives that only a standby has whose agent missed two switchovers")
+        func missedSwitchovers() throws {
+            let cluster = try Arena.makeCluster(settings: ["synchronous_mode": "quorum_strict"])
+            defer { _ = try? cluster.destroy() }
+            let (primary, standbys) = try cluster.startUntilReady()
+            let (lagging, holder) = (standbys[0], standbys[1])
+            // While the holder writes no data pages, its control file stays on the first timeline.
+            for title in ["checkpointer", "background writer"] {
+                Processes.signal(SIGSTOP, try #require(holder.postgresProcess(title)))
+            }
+            try holder.signalAgent(SIGKILL)
+            _ = try holder.waitForAgent(within: Arena.timeout)
+            for next in [lagging, primary] { try primary.order("switchover", "--to", next.name) }
+            try cluster.until("both standbys stream from the primary", within: Arena.timeout) {
+                try primary.value(
+                    "select count(*) from pg_stat_replication where state = 'streaming'",
+                    at: primary.database) == "2"
+            }
+
+            // The message overfills the socket's buffers, so the commit after it reaches only the holder.
+            let receiver = try #require(lagging.postgresProcess("walreceiver"))
+            Processes.signal(SIGSTOP, receiver)
+            _ = try primary.value(
+                "select pg_logical_emit_message(false, 'filler', repeat('x', 32 << 20))",
+                "create table acknowledged ()", at: primary.entrance)
+            try [primary, holder].losePower()
+            Processes.signal(SIGCONT, receiver)
+            try holder.returnPower()
+
+            try cluster.until(.primary(isNot: primary.name), seenBy: standbys, within: Arena.timeout)
+            #expect(try holder.value("select to_regclass('acknowledged')", at: holder.entrance) != nil)
+        }
+
         private func trial(_ mode: String, _ body: (Cluster, Trial) throws -> Void) throws {
             let cluster = try Arena.makeCluster(
                 settings: ["synchronous_mode": mode, "sync_drop": "\(Int(Self.drop.seconds))s"])

@@ -152,6 +152,23 @@ import Testing
         #expect(try wal.sanitize(for: standby, limit: nil) == [])
     }
 
+    @Test func aStartKeepsTheWALThatArrivedWhileTheAgentWasDown() throws {
+        let directory = try TemporaryDirectory("wal")
+        let wal = WALDirectory(directory.path)
+        let standby = try control("in archive recovery", timeline: 1, checkpoint: "0/4000000")
+        // Postgres has followed to timeline 3 by way of 2. Of timeline 4 it has only the history file.
+        var history = ""
+        for timeline: Timeline in 2...4 {
+            history += "\(timeline - 1)\t0/5000\(timeline)00\tx\n"
+            try directory.write(history, to: "pg_wal/" + WALNames.history(timeline))
+        }
+        let segment = WALNames.segment(LSN(0x500_0000), timeline: 3, segmentBytes: Self.segment)
+        try directory.write("WAL", to: "pg_wal/" + segment)
+        #expect(try wal.sanitize(for: standby, limit: 1, history: [1]) == [4])
+        #expect(wal.history(2)?.start == LSN(0x500_0200) && wal.history(3)?.start == LSN(0x500_0300))
+        #expect(try wal.sanitize(for: standby, limit: 2, history: [2, 1], abandoned: [3]) == [3])
+    }
+
     @Test func aBranchThatHoldsLessOfItsParentThanTheParentItselfIsNotFollowed() throws {
         let directory = try TemporaryDirectory("wal")
         let wal = WALDirectory(directory.path)

@@ -34,10 +34,11 @@ struct StartStandby {
         let control = try ControlData.read(instance)
         try UnreplayedWAL(context: context, control: control).cut(past: configuration.forksToCut)
         let removed = try context.wal.sanitize(
-            for: control, limit: configuration.timeline, history: configuration.history)
+            for: control, limit: configuration.timeline, history: configuration.history,
+            abandoned: configuration.abandonedTimelines)
         if !removed.isEmpty {
             context.note(
-                "removed history files of timelines that the primary is not on: "
+                "removed history files of timelines that this standby must not follow: "
                     + removed.map(WALNames.history).joined(separator: ", ")
             )
         }
