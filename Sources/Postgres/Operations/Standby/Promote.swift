@@ -12,6 +12,20 @@ struct Promote {
     /// backlog may take longer in total.
     private static let promotionTimeout = Timings.promoteTimeout
     private static let progressInterval = Duration.seconds(1)
+    /// The longest time to wait for the startup process to fall asleep again after a reload.
+    private static let settleTimeout = Duration.seconds(2)
+
+    /// Returns a status report, and waits briefly if the end of the WAL is not known in it. A standby that
+    /// has received nothing since its start shows that end only while its startup process sleeps.
+    private func settledReport(in context: OperationContext) -> PostgresReport {
+        var report = OperationContext.report(by: context.statusQuery)
+        let deadline = Deadline.after(Self.settleTimeout)
+        while report.state == .standby, report.finalWALPosition == nil, !deadline.isPast {
+            Deadline.pause(.milliseconds(5))
+            report = OperationContext.report(by: context.statusQuery)
+        }
+        return report
+    }
 
     func run(in context: OperationContext) throws -> PostgresOutcome.Result {
         let doing = "promoting to timeline \(plan.timeline)"
@@ -25,7 +39,7 @@ struct Promote {
         // `wal_retrieve_retry_interval` is reset to its short value, because a promotion can stall for one
         // such interval while Postgres sleeps between attempts to get WAL.
         if try context.gate.retryQuickly() { try Postmaster.find(context.instance)?.signal(SIGHUP) }
-        let report = OperationContext.report(by: context.statusQuery)
+        let report = settledReport(in: context)
         if report.state == .standby, UnconnectableStandby(instance: context.instance).end != nil,
             !context.acceptsSessions()
         {
