@@ -207,8 +207,8 @@ package struct WALDirectory {
         }
     }
 
-    /// Whether the new timeline's first segment has the same content as the parent timeline's file, up to the
-    /// LSN of `fork`. The result is also true if one of the two files is missing.
+    /// Whether the new timeline's first segment has all the WAL that the parent timeline's file has before
+    /// the LSN of `fork`. The result is also true if one of the two files is missing.
     ///
     /// A walreceiver fills the first segment of a new timeline from the beginning of the segment, although
     /// the timeline begins later. If streaming stops early and Postgres restarts, Postgres reads the
@@ -219,7 +219,19 @@ package struct WALDirectory {
             path + "/" + WALNames.segment(fork.lsn, timeline: timeline, segmentBytes: segmentBytes)
         }
         guard Files.exists(file(fork.parent)), Files.exists(file(fork.child)) else { return true }
-        return Self.agree(file(fork.parent), file(fork.child), upTo: fork.lsn.bytes % segmentBytes)
+        func agree(upTo end: LSN) -> Bool {
+            Self.agree(file(fork.parent), file(fork.child), upTo: end.bytes % segmentBytes)
+        }
+        if agree(upTo: fork.lsn) { return true }
+        // The parent's file is the incomplete one if the new segment was fetched whole from a repository.
+        let parent = WALEndFinder(wal: self, timeline: fork.parent, segmentBytes: segmentBytes)
+        do {
+            guard let end = try parent.read(inSegment: fork.lsn.bytes / segmentBytes) else { return true }
+            return end < fork.lsn && agree(upTo: end)
+        } catch {
+            Log.warning("a WAL segment of timeline \(fork.parent) can't be read", [("error", "\(error)")])
+            return false
+        }
     }
 
     private static func agree(_ one: String, _ other: String, upTo end: UInt64) -> Bool {

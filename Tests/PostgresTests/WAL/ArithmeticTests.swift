@@ -189,6 +189,34 @@ import Testing
         #expect(try left("1234", parent: "12345678") == [])
     }
 
+    @Test func aFetchedFirstSegmentIsFollowedIfItHoldsMoreThanTheParentsFile() throws {
+        let standby = try control("in archive recovery", timeline: 1, checkpoint: "0/4000000")
+        /// Both segment files begin with the given text, and have the given number of written pages.
+        func isFollowed(parent: (String, UInt64), child: (String, UInt64)) throws -> Bool {
+            let directory = try TemporaryDirectory("wal")
+            try directory.write("1\t0/5008000\tx\n", to: "pg_wal/00000002.history")
+            for (timeline, (text, pages)) in [(Timeline(1), parent), (2, child)] {
+                let name =
+                    "pg_wal/"
+                    + WALNames.segment(LSN(0x500_0000), timeline: timeline, segmentBytes: Self.segment)
+                try directory.write(text, to: name)
+                try Files.overwrite(directory.file(name), at: Self.segment - 1, with: [0])
+                for page in 0..<pages { try markPage(0x500_0000 + page * 8192, in: directory.file(name)) }
+            }
+            return try WALDirectory(directory.path).sanitize(for: standby, limit: 2).isEmpty
+        }
+        #expect(try isFollowed(parent: ("same", 2), child: ("same", 5)))
+        #expect(try isFollowed(parent: ("old", 0), child: ("new", 5)))
+        #expect(try !isFollowed(parent: ("same", 4), child: ("same", 2)))
+        #expect(try !isFollowed(parent: ("one", 2), child: ("two", 5)))
+    }
+
+    /// Makes a page of a segment file count as written, by storing its address in `xlp_pageaddr`.
+    private func markPage(_ address: UInt64, in file: String) throws {
+        let bytes = withUnsafeBytes(of: address.littleEndian) { Array($0) }
+        try Files.overwrite(file, at: address % Self.segment + 8, with: bytes)
+    }
+
     /// - Parameter isCut: timeline 11 holds less of timeline 10 than that does.
     @Test(.enabled(if: Files.exists(Self.readCounts), "the kernel does not count"), arguments: [false, true])
     func aStartReadsEachBranchOnceHoweverManyTimelinesThereAre(isCut: Bool) throws {
@@ -201,6 +229,7 @@ import Testing
             let content = String(repeating: isCut && timeline > 10 ? "y" : "x", count: shared)
             let name = WALNames.segment(fork, timeline: timeline, segmentBytes: Self.segment)
             try directory.write(content, to: "pg_wal/" + name)
+            try markPage(0x500_0000, in: directory.file("pg_wal/" + name))
             if timeline > 1 { try directory.write(history, to: "pg_wal/" + WALNames.history(timeline)) }
             history += "\(timeline)\t\(fork)\tx\n"
         }
