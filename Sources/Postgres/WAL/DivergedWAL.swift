@@ -20,26 +20,29 @@ struct DivergedWAL {
     /// range is saved only once.
     ///
     /// - Returns: a message that tells the operator where the WAL was saved, or why it was not saved.
-    func save(_ divergence: WALDivergence, of member: MemberID) throws -> String {
+    ///   `isSaved` is false if the WAL may hold writes and was not saved.
+    func save(_ divergence: WALDivergence, of member: MemberID) throws -> (note: String, isSaved: Bool) {
         let names = try segments(of: divergence)
         guard !names.isEmpty else {
-            return
+            let note =
                 "the diverged WAL from \(divergence.fork.lsn) to \(divergence.end) was not saved, "
                 + "because its files are no longer in pg_wal"
+            return (note, false)
         }
         let target = "\(directory)/\(Self.name(divergence))"
-        if Files.exists(target) { return "the diverged WAL has already been saved in \(target)" }
+        if Files.exists(target) { return ("the diverged WAL has already been saved in \(target)", true) }
         if changesNoData(divergence, in: names) {
-            return
-                "the diverged WAL of \(member) contained no data changes, so that WAL was "
-                + "not saved"
+            return (
+                "the diverged WAL of \(member) contained no data changes, so that WAL was not saved", true
+            )
         }
         let kept = Array(names.prefix(Int(WALDivergence.keptBytes / segmentBytes)))
         let bytes = UInt64(kept.count) * segmentBytes
         if try Files.freeBytes(at: Files.directory(of: instance.dataDirectory)) < bytes + Self.spareBytes {
-            return
+            let note =
                 "there is not enough disk space to save the \(bytes.byteSize) of diverged WAL (from "
                 + "\(divergence.fork.lsn) to \(divergence.end)). The agent continues without saving it"
+            return (note, false)
         }
         try Files.makeDirectory(directory)
         let unfinished = target + ".unfinished"
@@ -56,7 +59,7 @@ struct DivergedWAL {
         try Files.replaceDurably(unfinished + "/NOTE", Array(note.utf8), mode: 0o644)
         try Files.renameDurably(unfinished, to: target)
         try removeOldest(besides: Self.name(divergence))
-        return "\(bytes.byteSize) of diverged WAL are kept in \(target)"
+        return ("\(bytes.byteSize) of diverged WAL are kept in \(target)", true)
     }
 
     /// Whether pg_waldump can read all of the diverged WAL, and finds only checkpoints, pruning and the

@@ -36,7 +36,7 @@ struct UnreplayedWAL {
         let end = WALPosition(timeline: fork.timeline, lsn: LSN((last + 1) * size))
         let store = DivergedWAL(instance: context.instance, segmentBytes: size)
         context.note(
-            try store.save(WALDivergence(fork: fork, end: end), of: MemberID("this delayed standby")))
+            try store.save(WALDivergence(fork: fork, end: end), of: MemberID("this delayed standby")).note)
         // The segment that contains the fork is changed last, so that after an interruption the next call
         // still finds WAL beyond the fork and finishes the removal.
         for number in (first...last).dropFirst().reversed() { try Files.removeDurably(path(number)) }

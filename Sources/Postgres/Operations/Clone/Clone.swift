@@ -229,18 +229,20 @@ struct Clone {
     ///
     /// - Returns: false if saving failed, or if it is unknown which part of the WAL has diverged.
     private func saveDiverged() -> Bool {
-        guard plan.divergence != nil || plan.isStray, !DataDirectory.isAbsent(instance) else { return true }
+        if DataDirectory.isAbsent(instance) { return true }
         // The marker means that an earlier rewind or clone was interrupted. That attempt saved the WAL before
         // it changed the data.
         if Files.exists(instance.tornMarker) { return true }
+        guard plan.divergence != nil || plan.isStray else { return !isOnUnknownTimeline }
         do {
             let control = try ControlData.read(instance)
             guard let divergence = try plan.divergence ?? divergenceOfManualPromotion(control) else {
                 return false
             }
             let store = DivergedWAL(instance: instance, segmentBytes: control.segmentBytes)
-            context.note(try store.save(divergence, of: plan.member))
-            return true
+            let saved = try store.save(divergence, of: plan.member)
+            context.note(saved.note)
+            return saved.isSaved
         } catch {
             context.note(
                 "the clone continues, and the old data directory will be kept if there is room. This "
@@ -248,6 +250,16 @@ struct Clone {
                     + "separately: \(error)")
             return false
         }
+    }
+
+    /// Whether the old data's WAL ends on a timeline that is not part of the cluster's history. The result is
+    /// false for data that is damaged or belongs to another database system.
+    private var isOnUnknownTimeline: Bool {
+        guard let history = plan.configuration.history, let control = try? ControlData.read(instance),
+            control.systemIdentifier == plan.systemIdentifier
+        else { return false }
+        let newest = (try? context.wal.forks(after: control))?.last?.child ?? control.timeline
+        return !history.contains(newest)
     }
 
     /// Returns the range of diverged WAL in a data directory that somebody promoted by hand, which is the

@@ -33,7 +33,7 @@ struct Rewind {
         }
         try checkSourceFiles(source)
         let store = DivergedWAL(instance: instance, segmentBytes: control.segmentBytes)
-        context.note(try store.save(plan.divergence, of: plan.member))
+        context.note(try store.save(plan.divergence, of: plan.member).note)
         func fetcher() -> WALFetcher {
             WALFetcher(
                 instance: instance, wal: context.wal, sources: [plan.source] + plan.siblings,
