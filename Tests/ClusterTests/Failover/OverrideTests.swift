@@ -56,6 +56,47 @@ extension RealPostgres {
             }
         }
 
+        @Test(
+            "Of two survivors, the one on the later timeline is used, or else its data is kept", .tags(.slow),
+            arguments: [true, false])
+        func twoSurvivors(isLaterOneThere: Bool) throws {
+            let cluster = try Arena.makeCluster(nodes: 5, lease: Arena.longLease)
+            defer { _ = try? cluster.destroy() }
+            let (old, standbys) = try cluster.startUntilReady()
+            try cluster.until("all five members vote", within: Arena.timeout) {
+                try old.command("status", "--json").output.ranges(of: #""voter":true"#).count == 5
+            }
+            let (new, earlier, later) = (standbys[0], standbys[2], standbys[3])
+            try later.signalAgent(SIGKILL)
+            _ = try later.waitForAgent(within: Arena.timeout)
+            try earlier.losePower()
+            try old.order("switchover", "--to", new.name)
+            _ = try new.value("create table after_switchover ()")
+            let table = "select to_regclass('after_switchover')"
+            try cluster.until("\(later.name) has the table", within: Arena.timeout) {
+                try later.value(table) != nil
+            }
+            try [old, new, standbys[1]].losePower()
+            try earlier.returnPower()
+            if isLaterOneThere { try later.start() }
+            let primary = isLaterOneThere ? later : earlier
+            try cluster.until("the dry run names the survivor to promote", within: Arena.timeout) {
+                try earlier.command("quorum", "force", "--dry-run").output
+                    .contains("the only voter will be \(primary.name)")
+            }
+            try earlier.order("quorum", "force", "--yes")
+            try cluster.until(.primary(is: primary.name), seenBy: [earlier], within: Arena.timeout)
+            if !isLaterOneThere { try later.start() }
+            _ = try primary.value("create table after_force ()", at: primary.entrance)
+            for node in [earlier, later] {
+                try cluster.until("\(node.name) has the new table", within: Arena.timeout) {
+                    (try? node.value("select to_regclass('after_force')")) == "after_force"
+                }
+                #expect(try (node.value(table) != nil) == isLaterOneThere)
+            }
+            #expect(Files.exists(later.dataDirectory + ".previous/matriarch.keep") != isLaterOneThere)
+        }
+
         private func loseTheMajority(_ cluster: Cluster) throws {
             let primary = try cluster.primary()
             let writer = Writer(through: cluster.entrances)

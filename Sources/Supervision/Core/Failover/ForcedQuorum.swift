@@ -75,7 +75,7 @@ extension Node {
         let rest = remainder(of: document, heard, in: wanted ?? document.primaryRegion)
         guard let first = rest.voters.first else { return .refused(nobodyLeft(document, heard, rest.region)) }
         if let refusal = refusalToEndPause(of: [rest.target ?? first]) { return refusal }
-        let loss = lossOfGeneration(document, heard, gone)
+        let loss = lossOfGeneration(document, heard, gone, rest)
         let lines = loss + outlook(document, rest, gone)
         var answer = CommandAnswer(verdict: .accepted, lines: lines, target: first)
         answer.without = gone
@@ -166,12 +166,24 @@ extension Node {
         position(of: member).map { document.counts($0, of: member) } ?? true
     }
 
-    /// Returns the members of `heard` with whose data the cluster can continue. WAL outside the recorded
-    /// history is used only if no member has any other.
-    private func holders(among heard: [MemberID], _ document: ClusterDocument) -> [MemberID] {
-        let valid = heard.filter(holdsValidData)
-        let recorded = valid.filter { isPartOfHistory($0, document) }
-        return recorded.isEmpty ? valid.filter(isFit) : recorded
+    /// Returns those of `members` with whose data the cluster should continue. These are the members whose
+    /// WAL is on a later timeline than the document knows, or else those whose WAL is part of the history.
+    private func holders(among members: [MemberID], _ document: ClusterDocument) -> [MemberID] {
+        let later = document.beyondRecord(among: positions(of: members)).map(\.0).filter(canRecordOwnHistory)
+        return later.isEmpty ? members.filter { holdsValidData($0) && isPartOfHistory($0, document) } : later
+    }
+
+    /// Whether `member` can be promoted with WAL that is outside the recorded history. An agent of an earlier
+    /// release can't.
+    private func canRecordOwnHistory(_ member: MemberID) -> Bool {
+        isFit(member)
+            && (member == me || peers.report(of: member)?.report.agentVersion == settings.agentVersion)
+    }
+
+    /// Returns the WAL positions of those of `members` that have valid data, the highest timeline first.
+    private func positions(of members: [MemberID]) -> [(MemberID, WALPosition)] {
+        members.filter(holdsValidData).compactMap { member in position(of: member).map { (member, $0) } }
+            .sorted { $0.1.isBeyond($1.1) }
     }
 
     private func position(of member: MemberID) -> WALPosition? {
@@ -192,8 +204,12 @@ extension Node {
     ) -> SurvivorRoles {
         var rest = SurvivorRoles(region: region)
         let there = heard.compactMap(document.member).filter { $0.region == region && !$0.isLeaving }
-        let usable = holders(among: heard, document)
-        let whole = there.filter { usable.contains($0.id) }
+        // Diverged WAL is the last resort.
+        let usable =
+            holders(among: heard, document).isEmpty
+            ? positions(of: there.map(\.id)).map(\.0).filter(canRecordOwnHistory)
+            : holders(among: there.map(\.id), document)
+        let whole = usable.compactMap(document.member)
         let willing = whole.filter { !$0.neverLeads }
         let able = willing.filter { isFit($0.id) } + willing.filter { !isFit($0.id) }
         let barred = whole.filter { $0.kind == .data && $0.neverLeads }
@@ -213,11 +229,8 @@ extension Node {
     private func freshest(
         of members: [MemberID], _ document: ClusterDocument
     ) -> (member: MemberID, position: WALPosition)? {
-        let held = holders(among: members, document).compactMap { member in
-            position(of: member).map { (member, $0) }
-        }
-        return document.freshest(of: held.filter { document.counts($1, of: $0) })
-            ?? WALPosition.furthest(of: held)
+        let held = positions(of: members)
+        return document.freshest(of: held.filter { document.counts($1, of: $0) }) ?? held.first
     }
 
     /// Returns the error message for the case that no reachable member of `region` has valid data.
@@ -232,9 +245,12 @@ extension Node {
     /// Returns the lines that tell the operator what is lost if the `heard` members continue without the
     /// `gone` members.
     private func lossOfGeneration(
-        _ document: ClusterDocument, _ heard: [MemberID], _ gone: [MemberID]
+        _ document: ClusterDocument, _ heard: [MemberID], _ gone: [MemberID], _ rest: SurvivorRoles
     ) -> [String] {
-        guard let held = freshest(of: heard, document) else {
+        // The promoted member fetches WAL from the others only if its own WAL is part of the history.
+        let canFetch = rest.syncMembers.allSatisfy { isPartOfHistory($0, document) }
+        let sources = canFetch ? heard.filter { isPartOfHistory($0, document) } : rest.syncMembers
+        guard let held = freshest(of: sources, document) else {
             return ["the WAL positions of the surviving members are not known"]
         }
         var known = held.position
@@ -244,8 +260,16 @@ extension Node {
             known = place
         }
         var lines = lossText(held: held, known: known, away: gone, document)
+        for (member, end) in document.beyondRecord(among: positions(of: heard))
+        where end.isBeyond(held.position) {
+            lines.append(
+                "\(member) has newer WAL, up to \(end), which the cluster can't continue with. The writes in "
+                    + "that WAL are discarded: first copy any data that you need from \(member)")
+        }
         let candidates = gone.filter { mayLead($0, document) }
-        if let last = document.primary?.member, heard.contains(last), !candidates.isEmpty {
+        if let last = document.primary?.member, heard.contains(last), !candidates.isEmpty,
+            !document.voters.isMajority(heard.contains)
+        {
             lines.append(
                 "a member that is not reachable (\(names(candidates))) may have replaced \(last) as the "
                     + "primary, unknown to \(me). Any writes that such a primary has accepted are lost")

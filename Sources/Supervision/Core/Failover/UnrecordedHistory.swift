@@ -22,19 +22,27 @@ extension Node {
             }
         }
         // The leader is listed first, so that it wins among members at the same position.
-        return WALPosition.furthest(of: held.filter { $0.0 == me } + held)?.member
+        return (held.filter { $0.0 == me } + held).max { $1.1.isBeyond($0.1) }?.0
     }
 }
 
 extension WALPosition {
-    /// Returns the member with the highest timeline ID and then the highest LSN, or nil if `held` is empty.
-    /// This order is for positions that the cluster document can't compare. The first of equal members wins.
-    static func furthest(of held: [(MemberID, WALPosition)]) -> (member: MemberID, position: WALPosition)? {
-        held.max { ($0.1.timeline, $0.1.lsn) < ($1.1.timeline, $1.1.lsn) }
-    }
+    /// Whether this position has a higher timeline ID than `other`, or the same ID and a higher LSN. This
+    /// order is for positions that the cluster document can't compare.
+    func isBeyond(_ other: WALPosition) -> Bool { (timeline, lsn) > (other.timeline, other.lsn) }
 }
 
 extension ClusterDocument {
+    /// Returns those of `held` whose WAL shows a promotion that this document has not seen succeed. Their
+    /// timeline is higher than every timeline in `held` that counts, and is not recorded as abandoned.
+    func beyondRecord(among held: [(MemberID, WALPosition)]) -> [(MemberID, WALPosition)] {
+        let counted = held.filter { counts($1, of: $0) }.map(\.1.timeline) + activeLineages.map(\.timeline)
+        return held.filter { _, position in
+            position.timeline > counted.max() ?? 0
+                && lineage(position.timeline)?.status ?? .reserved == .reserved
+        }
+    }
+
     /// Returns the document with an open lineage for each timeline by which a member's WAL has left the
     /// cluster's history. A promotion of that member then continues this WAL.
     ///
