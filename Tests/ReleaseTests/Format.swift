@@ -2,10 +2,10 @@ import Backup
 import Consensus
 import Control
 import FoundationEssentials
-import Postgres
 import Supervision
 import Testing
 
+@testable import Postgres
 @testable import matriarchd
 
 /// One kind of JSON that a program of one release writes and a program of another release reads.
@@ -20,6 +20,10 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "promise", type: Promise.self),
         Format(name: "promise-file", type: StateDirectory.PromiseFile.self),
         Format(name: "alarm-file", type: AlarmFile.Content.self),
+        Format(name: "run-file", type: AgentRunFile.Content.self),
+        Format(name: "directory-mount", type: DiskMountCheck.DirectoryMount.self),
+        Format(name: "collation-record", type: CollationRecord.self),
+        Format(name: "damage-record", type: DamageRecord.self),
         Format(name: "event", type: LoggedEvent.self),
         Format(name: "event-level", type: EventRecord.Level.self),
         Format(name: "control-request", type: ControlRequest.self),

@@ -1,6 +1,8 @@
 import FoundationEssentials
 import Supervision
 
+@testable import Postgres
+
 /// Values of a type that together show all it can be: each case of each enum that is reachable from it, and
 /// each optional both filled and left out. They are made by the types' own `init(from:)`, so no list of
 /// fields is kept here.
@@ -50,6 +52,11 @@ final class Specimens {
             if leaf is LSN { parts.append(Part(value: leaf, keys: [])) }
             return leaf
         }
+        if type == [String: CollationRecord.Entry].self,
+            let entries = [Self.madeUp + "key": try make(CollationRecord.Entry.self, at: place)] as? Value
+        {
+            return entries
+        }
         let decoder = SpecimenDecoder(specimens: self, place: place)
         let value: Value
         if TypeFacts(type).isEnum, type is any RawRepresentable.Type {
@@ -79,6 +86,7 @@ final class Specimens {
         if type == LSN.self { return LSN(0xA_0500_0000 + UInt64(counter)) }
         if type == [String: String].self { return [Self.madeUp + "key": Self.madeUp + place.field] }
         if type == [String: Bool].self { return [Self.madeUp + "key": true] }
+        if type == [String: UInt32].self { return [Self.madeUp + "key": UInt32.max] }
         // A consequence is a problem again.
         if place.field == "consequences" { return [Problem]() }
         return ()

@@ -7,7 +7,7 @@ import Supervision
 /// Counts the crashes of the agent in `runs.json`. An agent marks the file when it starts, and removes the
 /// mark when it exits on purpose. So the next agent knows that a predecessor that left its mark has crashed.
 struct AgentRunFile {
-    private struct Content: Codable {
+    struct Content: Codable {
         struct Entry: Codable {
             /// When the next agent noticed the crash, in seconds since 1970.
             var time: Int64
