@@ -122,7 +122,7 @@ final class World {
             credentials: Credentials(
                 operatorRole: "operator", operatorPassword: "o", adminRole: "admin",
                 replicationRole: "replication", replicationPassword: "r"),
-            agentVersion: "simulated")
+            agentVersion: "1")
         settings.source = options.hasSource ? Machine.sourceLogin : nil
         settings.timelineGap = options.timelineGap
         settings.deadMemberRemoval = options.deadMemberRemoval

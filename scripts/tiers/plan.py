@@ -11,7 +11,7 @@ from job import ROOT
 from stage import COMPUTES, Split, Stage
 
 # The last release, with which this code must run in one cluster.
-RELEASE = "68a72c0c"
+RELEASE = "aa09559c"
 PREVIOUS = {
     "MATRIARCH_PREVIOUS": str(ROOT / f".build/releases/{RELEASE}/.build/release")
 }

@@ -16,7 +16,6 @@ extension StatusReport {
 extension StatusReport.MemberStatus {
     /// Returns whether the member's agent is known to be of a release before `release`.
     func isOlder(than release: String) -> Bool {
-        let numbers = { (version: String) in version.split(separator: ".").compactMap { Int($0) } }
-        return numbers(agentVersion ?? release).lexicographicallyPrecedes(numbers(release))
+        MatriarchVersion.precedes(agentVersion ?? release, release)
     }
 }

@@ -116,38 +116,5 @@ extension RealPostgres {
                 try trial.expectNothingLost()
             }
         }
-
-        @Test(
-            "A forced quorum recovers a cluster that clones have fenced in release 0.5", .tags(.versions),
-            .enabled(if: VersionTests.previous != nil, VersionTests.hint))
-        func fencedByLastRelease() throws {
-            let old = Programs(directory: try #require(VersionTests.previous))
-            let cluster = try Cluster(Cluster.Options(spares: 3, settings: Self.settings), programs: old)
-            try Arena.trial(on: cluster, once: cluster.bearsALoss) { cluster, trial in
-                try bootClones(of: cluster.nodes, in: cluster, trial)
-                try cluster.until("every original is fenced", within: Arena.timeout) {
-                    cluster.nodes.allSatisfy { $0.log().contains("event=rolled-back ") }
-                }
-                try (cluster.spares + cluster.nodes).losePower()
-                for node in cluster.nodes {
-                    try node.install(Programs(directory: BuiltPrograms.directory))
-                    try node.returnPower()
-                }
-                // A member that was fenced before the leader has discarded its state, and is no member.
-                var fenced: ClusterNode?
-                try cluster.until("explain names the command", within: Arena.timeout) {
-                    fenced = try cluster.nodes.last {
-                        try $0.command("explain").output.contains("can't vote")
-                    }
-                    return fenced != nil
-                }
-                try cluster.until("a quorum is forced", within: Arena.timeout) {
-                    try fenced?.command("quorum", "force", "--yes", within: Arena.timeout).status == 0
-                }
-                try cluster.until(cluster.bearsALoss, within: Arena.timeout)
-                try trial.writesGoOn()
-                try trial.expectNothingLost()
-            }
-        }
     }
 }

@@ -26,7 +26,7 @@ extension RealPostgres {
                 for node in cluster.nodes { try upgrade.untilAllSee(node, run: old) }
                 try upgrade.roll(from: old, to: new)
                 let settings = try cluster.nodes[0].order("config", "show").output
-                #expect(settings.contains(#/proxy_tls\W+passthrough/#), "\(settings)")
+                #expect(settings.contains(#/proxy_tls\W+terminate/#), "\(settings)")
                 try upgrade.roll(from: new, to: old)
             }
         }

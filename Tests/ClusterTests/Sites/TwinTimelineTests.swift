@@ -76,49 +76,6 @@ extension RealPostgres {
             }
             try cluster.destroy()
         }
-
-        @Test(
-            "Sites that release 0.5 has put on the same timeline lose no row of the one that stays",
-            .tags(.versions), .enabled(if: VersionTests.previous != nil, VersionTests.hint),
-            arguments: [false, true])
-        func promotedByLastRelease(switchesOver: Bool) throws {
-            let old = Programs(directory: try #require(VersionTests.previous))
-            let options = Cluster.Options(placement: .loopback, settings: ["lease_duration": "4s"])
-            let sites = try TwoSites { try Cluster(options, programs: old) }
-            let (first, second) = (sites.first, sites.second)
-            let last = try first.primary()
-            try first.until(first.bearsALoss, within: Arena.timeout)
-            try second.untilReplayed(from: last.entrance)
-            for node in first.others(than: last) + [last] { try node.stop() }
-            _ = try second.nodes[0].demand(["cluster", "promote"], within: Arena.timeout)
-            _ = try second.primary().value("create table kept as select generate_series(1, 30)")
-            for node in first.nodes { try node.start() }
-            for site in [first, second] { try site.until(site.bearsALoss, within: Arena.timeout) }
-            let histories = try [first, second].map {
-                try Files.readText(try $0.primary().dataDirectory + "/pg_wal/00000002.history")
-            }
-            try #require(histories[0] == histories[1])
-
-            for site in [first, second] {
-                for node in site.nodes {
-                    try node.install(Programs(directory: BuiltPrograms.directory))
-                    try node.kill(.agent)
-                    try node.start()
-                    try site.until(site.bearsALoss, seenBy: [node], within: Arena.timeout)
-                }
-            }
-            if switchesOver { _ = try second.nodes[0].demand(["switchover"], within: Arena.timeout) }
-            let told = try first.nodes[0].demand(try sites.demotion(of: first), within: Arena.timeout)
-            #expect("\(told)".contains("those writes are discarded"), "\(told)")
-            try first.untilFollowing()
-            try first.untilReplayed(from: try second.primary().entrance)
-            for node in first.nodes {
-                #expect(try node.value("select count(*) from kept") == "30")
-            }
-            try sites.move(from: second)
-            #expect(try first.primary().value("select count(*) from kept") == "30")
-            for site in [first, second] { try site.destroy() }
-        }
     }
 }
 
