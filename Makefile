@@ -66,7 +66,7 @@ check: postgres      ## lint and the suites that need no cluster; ONLY='word|wor
 test: postgres       ## what CI runs, as root: those, real clusters, the package, the simulator and a short nemesis
 	@$(TIERS) test --only '$(ONLY)'
 
-test-long: postgres  ## the gate: all other cluster tests, once; or a part of test-release, PART=clusters, clients, sessions, suites, sites, backups, moving, upgrade, extensions, package, shortages, debian13, ansible, containers, release, arm64, watchdog, 14, 16, 17, 18, 19, crowd, versions, fuzz, seeds, figures
+test-long: postgres  ## the gate: all other cluster tests, once; or a part of test-release, PART=clusters, clients, sessions, suites, sites, backups, moving, upgrade, extensions, package, shortages, debian13, ansible, containers, release, arm64, watchdog, 14, 16, 17, 18, 19, crowd, versions, proof, fuzz, seeds, figures
 	@$(TIERS) test-long --part '$(PART)' --only '$(ONLY)'
 
 test-release: postgres ## before a release: all parts, on all versions of PostgreSQL; more than three hours

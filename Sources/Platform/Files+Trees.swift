@@ -46,7 +46,14 @@ extension Files {
         defer { close(fd) }
         let bytes = UnsafeMutableBufferPointer<UInt8>.allocate(capacity: count)
         defer { bytes.deallocate() }
-        let got = try system("pread", path) { pread(fd, bytes.baseAddress, count, off_t(offset)) }
+        var got = 0
+        while got < count {
+            let more = try system("pread", path) {
+                pread(fd, bytes.baseAddress.map { $0 + got }, count - got, off_t(offset) + got)
+            }
+            if more == 0 { break }
+            got += more
+        }
         return Array(bytes[..<got])
     }
 
@@ -54,7 +61,8 @@ extension Files {
     public static func overwrite(_ path: String, at offset: UInt64, with bytes: [UInt8]) throws(SystemError) {
         let fd = try system("open", path) { open(path, O_WRONLY | O_CLOEXEC) }
         defer { close(fd) }
-        _ = try system("pwrite", path) { pwrite(fd, bytes, bytes.count, off_t(offset)) }
+        try system("lseek", path) { lseek(fd, off_t(offset), SEEK_SET) }
+        try writeFully(bytes[...], to: fd, path)
         try system("fsync", path) { fsync(fd) }
     }
 
@@ -72,24 +80,6 @@ extension Files {
             try writeFully(buffer[..<count], to: to, target)
         }
         try system("fsync", target) { fsync(to) }
-    }
-
-    /// Returns the names of the entries in a directory, or an empty array if the directory does not exist.
-    ///
-    /// - Throws: A `SystemError` if the directory cannot be read, so that an unreadable directory is not
-    ///   mistaken for an empty one.
-    public static func listIfPresent(_ path: String) throws(SystemError) -> [String] {
-        do { return try list(path) } catch {
-            if error.code == ENOENT || error.code == ENOTDIR { return [] }
-            throw error
-        }
-    }
-
-    /// Returns whether `path` definitely does not exist. Returns false if that cannot be determined, for
-    /// example because of missing permissions or an I/O error.
-    public static func isMissing(_ path: String) -> Bool {
-        var status = stat()
-        return lstat(path, &status) != 0 && (errno == ENOENT || errno == ENOTDIR)
     }
 
     /// Creates `name` as a hard link to the existing file `path`.
@@ -150,9 +140,9 @@ extension Files {
 
     /// Returns `path` if no such file exists. Otherwise returns the first of "path.2", "path.3" and so on
     /// that does not exist.
-    public static func unusedName(_ path: String) -> String {
+    public static func unusedName(_ path: String) throws(SystemError) -> String {
         var (name, number) = (path, 1)
-        while exists(name) {
+        while try isPresent(name) {
             number += 1
             name = "\(path).\(number)"
         }
@@ -185,7 +175,7 @@ extension Files {
 
     /// Removes a directory and everything in it. Does nothing if the directory does not exist.
     public static func removeTree(_ path: String) throws {
-        if !exists(path) { return }
+        guard try isPresent(path) else { return }
         // The timeout keeps a hung disk from blocking the worker thread forever. An hour is enough to remove
         // any number of files.
         let (exit, _, error) = try ChildProcess.run(

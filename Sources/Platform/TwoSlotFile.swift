@@ -110,7 +110,7 @@ public struct TwoSlotFile: Sendable {
     /// kept, renamed to `state.a.damaged` and `state.b.damaged`. Call this method only after an operator or
     /// the protocol has explicitly decided to give up the state.
     public mutating func setAside() throws(SystemError) {
-        for path in paths where Files.exists(path) {
+        for path in paths where try Files.isPresent(path) {
             try system("rename", path) { rename(path, "\(path).damaged") }
         }
         try Files.syncDirectory(Files.directory(of: paths[0]))
@@ -121,7 +121,7 @@ public struct TwoSlotFile: Sendable {
     /// write is interrupted. A new slot is created atomically, because there may be no other slot to fall
     /// back on.
     private func write(_ bytes: [UInt8], to path: String) throws(SystemError) {
-        guard Files.exists(path) else { return try Files.replaceDurably(path, bytes, mode: 0o600) }
+        guard try Files.isPresent(path) else { return try Files.replaceDurably(path, bytes, mode: 0o600) }
         let fd = try system("open", path) { open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW) }
         defer { close(fd) }
         try Files.writeFully(bytes[...], to: fd, path)

@@ -26,6 +26,8 @@ extension Node {
         case .configure: postgres.forgetConfiguration()
         case .tendSlots(let care): beginSlotRound(care)
         case .fetchWAL: rejoin.fetching(atLag: ownReplayLag)
+        case .rereadWAL: rejoin.rereading(postgres.report?.unreplayable, at: now)
+
         case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive, .makeRoom,
             .upgrade, .surveySource, .compareWAL:
             break
@@ -56,10 +58,15 @@ extension Node {
                 leadership?.promotion.pullFailed()
             }
         case .freeze: postgres.frozen()
+        case .rereadWAL:
+            postgres.started(at: now)
+            rejoin.rereadEnded(succeeded: succeeded)
         case .startStandby, .startPrimary:
             postgres.started(at: now)
             if succeeded { jobs.postgresStarted() }
-            if case .impossible(let reason) = outcome.result { noteStray(reason) }
+            if case .impossible(let reason) = outcome.result {
+                job.order.kind == .startPrimary ? postgres.foundDamagedWAL() : noteStray(reason)
+            }
         case .configure(let configuration):
             postgres.configured(configuration, outcome)
             if succeeded { readiness.postgresConfigured(at: now) }
@@ -136,6 +143,7 @@ extension Node {
         case .startStandby: announce(.startStandby)
         case .startPrimary: announce(.startPrimary)
         case .freeze: announce(.freeze)
+        case .rereadWAL: announce(.startStandby)
         case .upgrade: announce(.upgrade)
         }
     }

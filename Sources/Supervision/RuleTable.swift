@@ -105,7 +105,10 @@ extension RulePhase {
         RulePhase(
             "maintain the synchronous set",
             assumes: [.noUnarmedPrimary, .noUpgradeHoldsClients, .leaderMayPropose, .primaryRuns],
-            [.configurePrimary, .collapseDurability, .settleDurability, .changeDurability]),
+            [
+                .exemptFromNaming, .configurePrimary, .collapseDurability, .settleDurability,
+                .changeDurability,
+            ]),
         // Beside the rules: `watchPlannedStop` follows the target's lag and the sessions' progress.
         RulePhase(
             "prepare a switchover",
@@ -124,7 +127,8 @@ extension RulePhase {
         RulePhase(
             "maintain the cluster", assumes: [.noSwitchoverStepIsDue],
             [
-                .intentPrimary, .limitWrites, .startSwitchover, .checkpointAfterPromotion, .returnVote,
+                .intentPrimary, .recordStart, .limitWrites, .startSwitchover, .checkpointAfterPromotion,
+                .returnVote,
                 .retireInstance, .shrinkVoters, .removeMember, .admit, .redescribe, .removeDead, .changeLease,
                 .growVoters, .changeRelays, .changeCascades, .repairSlots, .recordFormerSource,
                 .enforceAddresses, .noteAliases, .endAliases, .beginAliases, .noteCertificates, .stepTLS,
@@ -151,7 +155,8 @@ extension RulePhase {
             "choose and promote a new primary", assumes: [.followerIsNotFrozen],
             [
                 .burnPromotion, .openLineage, .promotionFailed, .promote, .awaitPromotion, .paused, .transfer,
-                .pullTail, .awaitLeftBehind, .reserveTimeline, .stepAside, .awaitFreeze,
+                .rereadBeforePromotion, .pullTail, .awaitLeftBehind, .awaitOwnReplay, .reserveTimeline,
+                .stepAside, .awaitFreeze,
             ]),
     ]
 
@@ -170,13 +175,14 @@ extension RulePhase {
             "check the WAL for divergence", assumes: [.dataIsComplete],
             [
                 .fetchAhead, .awaitStandby, .closeGate, .acceptProven, .compareWAL, .stopBeforeFork,
-                .awaitDelay, .awaitSettled, .awaitPrimaryWord, .otherHistory, .awaitProof, .markRewinding,
-                .diverged,
+                .awaitDelay, .awaitSettled, .awaitPrimaryWord, .keepData, .otherHistory, .awaitProof,
+                .markRewinding, .diverged,
             ]),
         RulePhase(
             "follow the primary", assumes: [.standbyRuns, .positionsAreKnown, .notDiverged],
             [
-                .aheadOfPrimary, .fetchWAL, .logIsGone, .settleWithoutLog, .giveWay, .follow, .becomeValid,
+                .distrustWAL, .stuckAgain, .rereadWAL, .aheadOfPrimary, .fetchWAL, .logIsGone,
+                .settleWithoutLog, .giveWay, .follow, .becomeValid,
                 .intentStandby, .configureStandby, .tendSlots, .fetchSlots, .loadSlots, .releaseSyncedSlots,
                 .standby,
             ]),

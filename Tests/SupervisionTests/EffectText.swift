@@ -117,6 +117,8 @@ enum EffectText {
         case .upgrade(let plan): "\(order.name) for \(plan.programs.major)"
         case .fetchWAL(let plan): "fetch WAL from \(plan.end) to \(plan.oldest)"
         case .surveySource(let plan): plan.purpose == .partner ? "ask the partner" : "survey the source"
+        case .rereadWAL(let timeline, let forks):
+            "reread the WAL of timeline \(timeline)" + forks.map { ", cut at \($0)" }.joined()
         case .compareWAL(let plan): "compare the WAL up to \(plan.own) with \(plan.upstream.member)"
         case .clients(.drain(let limit)): "drain for \(limit.milliseconds) ms"
         case .clients(let step): "clients: \(step)"

@@ -89,10 +89,10 @@ import Testing
         let members = Self.names.map { name in
             var member = Founders.member("b")
             member.id = MemberID(name)
-            member.incarnation = 1_000_000
+            member.incarnation = 9999
             return member
         }
-        let names = members.flatMap { [$0.synchronousName, $0.joiningApplicationName] }
+        let names = members.flatMap { ["\($0.copyName):9999999", $0.joiningApplicationName] }
         #expect(Set(names).count == names.count)
         #expect(names.allSatisfy { $0.utf8.count <= 63 })
     }
@@ -100,9 +100,9 @@ import Testing
     /// Only a valid standby's walreceiver may bear the name that commits may count on.
     @Test func theSynchronousNameIsThatOfOneIncarnation() {
         var member = Founders.member("b")
-        let first = member.synchronousName
+        let first = member.copyName
         member.incarnation = 2
-        #expect(member.synchronousName != first && member.joiningApplicationName != first)
+        #expect(member.copyName != first && member.joiningApplicationName != first)
         #expect(!member.joiningApplicationName.hasPrefix("matriarch:"))
     }
 }

@@ -84,6 +84,10 @@ struct RulePrecedence: Sendable {
         .init(
             .awaitLeftBehind, before: .reserveTimeline,
             otherwise: "a forced quorum promotes while the old primary may still write"),
+        .init(.awaitOwnReplay, before: .reserveTimeline, otherwise: "a promotion ends at a damaged record"),
+        .init(
+            .rereadBeforePromotion, before: .reserveTimeline,
+            otherwise: "a promotion writes a false history file"),
         .init(.reserveTimeline, before: .awaitFreeze, otherwise: "a failover never gets past the freeze"),
     ]
 
@@ -96,6 +100,9 @@ struct RulePrecedence: Sendable {
         .init(
             .awaitProof, before: .follow,
             otherwise: "different WAL under the same timeline number is accepted"),
+        .init(
+            .keepData, before: .diverged, otherwise: "intact data is given up for a primary that was reset"),
+        .init(.distrustWAL, before: .follow, otherwise: "a standby acknowledges WAL that it can't replay"),
         .init(.markRewinding, before: .diverged, otherwise: "data that could be rewound is cloned"),
         .init(.diverged, before: .follow, otherwise: "a standby with diverged WAL streams from the primary"),
         .init(

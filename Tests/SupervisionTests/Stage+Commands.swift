@@ -214,13 +214,12 @@ extension Stage {
         }
         if case .promote(let plan) = order, !didFail {
             let position = postgres.finalWALPosition ?? WALPosition(timeline: 1, lsn: .zero)
-            result = .promoted(timeline: plan.timeline, switchLSN: position.lsn)
-            postgres.position = WALPosition(timeline: plan.timeline, lsn: position.lsn)
-            if let text = command["promoted"] {
-                let position = try Words(command).position(text)
-                result = .promoted(timeline: position.timeline, switchLSN: position.lsn)
-                postgres.position = position
-            }
+            let begin =
+                try command["promoted"].map(Words(command).position)
+                ?? WALPosition(timeline: plan.timeline, lsn: position.lsn)
+            let parent = try Words(command).optional("parent") ?? position.timeline
+            result = .promoted(TimelineFork(parent: parent, child: begin.timeline, lsn: begin.lsn))
+            postgres.position = begin
             postgres.finalWALPosition = nil
         }
         postgres = try Words(command).report(from: postgres, at: now)
@@ -268,11 +267,12 @@ extension Stage {
             postgres.streamingFrom = "\(upstream.address):\(upstream.port)"
             postgres.streamingName = upstream.applicationName
         case .promote: postgres.state = .primary
+
         case .clone(let plan): (postgres.state, postgres.systemIdentifier) = (.stopped, plan.systemIdentifier)
         case .rewind: (postgres.state, postgres.finalWALPosition) = (.stopped, nil)
         case .upgrade(let plan): succeed(plan)
         case .configure, .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .fetchWAL, .surveySource,
-            .clients, .compareWAL:
+            .clients, .compareWAL, .rereadWAL:
             break
         }
     }
@@ -397,6 +397,8 @@ extension Stage {
             lastPrimary: try command["heard"].map(words.position))
         answer.system = try words.optional("system")
         answer.begunRecordEnd = command["begun-until"].flatMap { LSN($0) }
+        answer.unreplayableUpTo = try command["unreplayable"].map(words.position)
+        answer.isReset = command.has("reset") ? true : nil
         return answer
     }
 

@@ -44,6 +44,8 @@ import Testing
 ///   [original=]` is b's verdict about this agent, and `namesake [dialled]` a greeting under its own name
 /// - `short descriptors [silent]`, `crashed agent`, `paths [lost=b,c] [passed=b]`; a peer's checks are
 ///   `peer b answers paths [lost=a] [passed=c]`
+/// - `postgres standby … [unreplayable=2:0/900 [received]] [ahead=3,4] [origin=0/800]`; `frozen b at=…
+///   [unreplayable=2:0/900] [reset]`; `done promoted=3:0/500 [parent=2]`; `peer b answers release=0.6.1`
 /// - `hung-write` begins a write of the data record that never ends; `reason` is what the peers are told
 final class Stage {
     let recorder = Recorder()

@@ -16,7 +16,7 @@ struct Words {
     ]
     static let source = SourceConnectionSettings(
         hosts: [.init(address: "10.0.0.s", port: 5432)], role: "r", password: "p")
-    private static let documentWords = ["reserved", "system-known", "paused"]
+    private static let documentWords = ["reserved", "system-known", "paused", "reset"]
 
     static func changesDocument(_ word: String) -> Bool {
         documentKeys.contains { word.hasPrefix($0 + "=") } || documentWords.contains(word)
@@ -112,6 +112,7 @@ struct Words {
         if let phase = command["upgrade"] { document = try upgrade(document, to: phase) }
         document.primaryRegion = command["region"] ?? document.primaryRegion
         if command.has("suspends") { document.suspendsPrimary = true }
+        if command.has("reset") { document.walResetEpoch = document.primary?.epoch }
         if command.has("keeps") { document.keepsSessions = true }
         if command.has("paused") { document.pause = FailoverPause(since: .none) }
         for gone in names("removed") ?? [] {
@@ -316,7 +317,19 @@ struct Words {
         }
         if command.has("torn") { report.isTorn = true }
         report.isStopping = command.has("stopping")
+        try describeFlaws(in: &report)
         return report
+    }
+
+    /// Of `unreplayable=2:0/900 [received]`, `ahead=3,4` and `origin=0/800`. Each holds for one report.
+    private func describeFlaws(in report: inout PostgresReport) throws {
+        report.timelinesAhead = names("ahead")?.compactMap { Timeline($0.name) } ?? []
+        report.walOrigin = command["origin"].flatMap { LSN($0) }
+        report.unreplayable = try command["unreplayable"].map(position).map {
+            UnreplayableWAL(
+                start: report.finalWALPosition ?? report.position ?? $0, end: $0,
+                wasReceived: command.has("received"))
+        }
     }
 
     /// Of `slots=NAME:CONFIRMED:XMIN[:ERA]`, with `-` for a copy that is not proven; `slots=none` for an
@@ -366,7 +379,7 @@ struct Words {
         var report = MemberReport(
             dataState: state, state: command.has("stopped") ? .stopped : .started, role: .replica,
             streaming: command.has("streaming"),
-            frozenTerm: 0, agentVersion: "1")
+            frozenTerm: 0, agentVersion: command["release"] ?? "1")
         report.position = try command["at"].map(position)
         report.unfit = command["unfit"]
         report.systemIdentifier = try optional("system")

@@ -122,6 +122,13 @@ public struct ScriptCommand: Sendable {
     /// The line number of the command, from 1.
     public let number: Int
 
+    /// - Parameter line: must have a word.
+    public init(_ line: String, input: [String] = [], place: String = "generated", number: Int = 0) {
+        let all = line.split(separator: " ").map(String.init)
+        (name, words) = (all[0], Array(all.dropFirst()))
+        (self.input, self.line, self.place, self.number) = (input, line, place, number)
+    }
+
     /// The value of the word `key=value`, nil when there is none.
     public subscript(key: String) -> String? {
         words.first { $0.hasPrefix(key + "=") }.map { String($0.dropFirst(key.count + 1)) }

@@ -49,10 +49,7 @@ struct ScriptParser {
             input.append(following)
         }
         let expected = try answer(of: line, at: place)
-        let words = line.split(separator: " ").map(String.init)
-        let command = ScriptCommand(
-            name: words[0], words: Array(words.dropFirst()), input: input, line: line, place: place,
-            number: number)
+        let command = ScriptCommand(line, input: input, place: place, number: number)
         return ScriptBlock(command: command, expected: expected)
     }
 

@@ -53,6 +53,8 @@ extension Tag {
     @Tag public static var watchdog: Self
     /// `PART=versions`.
     @Tag public static var versions: Self
+    /// `PART=proof`, on PostgreSQL 14 and 18.
+    @Tag public static var conformance: Self
     /// `PART=seeds`.
     @Tag public static var longSweep: Self
     /// `PART=figures`.

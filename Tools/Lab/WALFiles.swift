@@ -1,6 +1,6 @@
 internal import Platform
 
-/// The segments in a data directory's pg_wal, which have the usual 16 MB.
+/// The files in a data directory's pg_wal.
 public struct WALFiles {
     private let path: String
 
@@ -11,7 +11,26 @@ public struct WALFiles {
         get throws { try Files.list(path).filter { $0.count == 24 && $0.allSatisfy(\.isHexDigit) }.sorted() }
     }
 
-    /// Adds segments far ahead of the newest one, where Postgres takes them for recycled ones.
+    /// Returns the newest timeline that has a segment, or else the newest that has a history file.
+    public func newestTimeline(ofSegments: Bool) throws -> Int {
+        let names = try Files.listIfPresent(path).filter {
+            ofSegments ? $0.count == 24 : $0.hasSuffix(".history")
+        }
+        return names.compactMap { Int($0.prefix(8), radix: 16) }.max() ?? 1
+    }
+
+    /// Changes the first byte of `text` where the segments first have it.
+    public func damage(at text: String) throws {
+        for file in try segments.map({ "\(path)/\($0)" }) {
+            guard let place = try Files.readAll(file, limit: 16 << 20).firstRange(of: text.utf8) else {
+                continue
+            }
+            return try Files.overwrite(file, at: UInt64(place.lowerBound), with: [0])
+        }
+        throw LabError("no segment in \(path) has '\(text)'")
+    }
+
+    /// Adds segments of 16 MB far ahead of the newest one, where Postgres takes them for recycled ones.
     public func grow(to count: Int) throws {
         let present = try segments
         guard let timeline = present.last?.prefix(8) else { throw LabError("\(path) has no segment") }

@@ -50,6 +50,8 @@ final class Scene {
         options.database = "app"
         options.ownPostgres = needs.contains(.twoMinors)
         cluster = try Cluster(options)
+        // Records then cross the end of a segment often. An operator and an archive work with the usual size.
+        if operations == nil, !archives { try cluster.useSmallSegments() }
         archive = archives ? Archive(cluster: cluster) : nil
         disks = try HangingDisk.isPossible ? Scene.makeDisks(cluster) : [:]
         files = operations == nil ? nil : try MemberFiles(cluster, hasDisks: !disks.isEmpty)

@@ -141,6 +141,7 @@ enum Describe {
         case .stop: "stop"
         case .freeze: "freeze"
         case .follow(let upstream): "follow \(upstream.member) as \(upstream.applicationName)"
+        case .rereadWAL(let timeline, _): "reread the WAL of timeline \(timeline)"
         case .compareWAL(let plan): "compare \(plan.own) with \(plan.upstream.address)"
         case .promote(let plan): "promote to timeline \(plan.timeline)"
         case .clone(let plan): "clone from \(plan.source.member)"
@@ -161,7 +162,7 @@ enum Describe {
     static func result(_ result: PostgresOutcome.Result) -> String {
         switch result {
         case .done: "done"
-        case .promoted(let timeline, let start): "promoted to \(timeline) at \(start)"
+        case .promoted(let fork): "promoted to \(fork.child) at \(fork.lsn)"
         case .secured(let place): "secured at \(place)"
         case .failed(let why): "failed: \(why)"
         case .impossible(let why): "impossible: \(why)"

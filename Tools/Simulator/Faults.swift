@@ -97,6 +97,10 @@ final class Faults {
         case .cloneMachines: cloneMachines()
         case .makeUnready: makeUnready()
         case .runShort: runShort()
+        case .damageWAL: damageWAL()
+        case .resetWAL: resetWAL()
+        case .leaveUnattended: leaveUnattended()
+        case .loseSuccessor: loseSuccessor()
         case .hangPostmaster, .hangStorage, .fillDisk: spoilPostgres(fault)
         }
     }

@@ -42,13 +42,15 @@ public struct Options: Hashable, Sendable {
         case cutEverything, pauseStandbys
         case cloneMachines
         case runShort
+        case damageWAL, resetWAL, leaveUnattended, loseSuccessor
 
         /// Drawn apart: people who take a loss upon themselves, what needs members elsewhere, and other
         /// promises than those that the world began with.
         var isDrawnApart: Bool {
             [
                 .forceFailover, .forceQuorum, .moveRegion, .changeSettings, .changeSecurity, .breakArchive,
-                .upgrade, .makeUnready, .cutEverything, .pauseStandbys, .cloneMachines, .runShort,
+                .upgrade, .makeUnready, .cutEverything, .pauseStandbys, .cloneMachines, .runShort, .damageWAL,
+                .resetWAL, .leaveUnattended, .loseSuccessor,
             ]
             .contains(self)
         }
@@ -203,8 +205,21 @@ extension Options {
         options.drawBulks(seed: seed)
         options.drawSuspension(seed: seed)
         options.drawSessions(seed: seed)
+        options.drawFlaws(seed: seed)
         options.draw(setup ?? Setup(seed: seed), seed: seed)
         return options
+    }
+
+    private mutating func drawFlaws(seed: UInt64) {
+        var random = SeededRandom(seed: seed ^ 0x464C_4157_53)
+        guard faultInterval != nil, random.chance(0.4) else { return }
+        for fault in [Fault.damageWAL, .leaveUnattended, .loseSuccessor] where random.chance(0.7) {
+            faults[fault] = Int.random(in: 2...12, using: &random)
+        }
+        // An operator's override may promote a member whose WAL was reset, and only an operator ends what
+        // follows.
+        let others = [Fault.forceFailover, .changeSettings, .upgrade]
+        if others.allSatisfy({ faults[$0] == nil }), random.chance(0.5) { faults[.resetWAL] = 4 }
     }
 
     private mutating func drawSessions(seed: UInt64) {

@@ -62,7 +62,7 @@ extension OrderLane {
             return after(.milliseconds(2)) { done(.failed("the repository lacks the WAL")) }
         }
         copy(from: source, job, for: .seconds(1)) { [self] trouble in
-            guard trouble == nil, let mine = postgres.directory?.log,
+            guard trouble == nil, postgres.directory?.unreplayable == nil, let mine = postgres.directory?.log,
                 let theirs = source.postgres.directory?.log,
                 world.wal.contains(mine, in: theirs), mine.end >= source.postgres.oldestWAL ?? .zero
             else { return done(.failed(trouble ?? "the source lacks the WAL")) }

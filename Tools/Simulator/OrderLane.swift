@@ -83,6 +83,7 @@ final class OrderLane {
             }
         case .freeze: freeze(done)
         case .follow(let upstream): follow(upstream, done)
+        case .rereadWAL(_, let forks): reread(cutting: forks, done)
         case .promote(let plan): promote(plan, done)
         case .clone(let plan): clone(plan, job, done)
         case .rewind(let plan): rewind(plan, job, done)
@@ -203,6 +204,9 @@ final class OrderLane {
             if postgres.isAlive {
                 return postgres.isWritable ? done(.done) : done(.failed("Postgres runs as standby"))
             }
+            if postgres.directory?.unreplayable != nil, !configuration.slots.isEmpty {
+                return done(.impossible("a record is damaged"))
+            }
             postgres.directory?.isAdopted = false
             postgres.start(asPrimary: true, configuration)
             waitUp(
@@ -250,6 +254,26 @@ final class OrderLane {
         }
     }
 
+    private func reread(cutting forks: [WALPosition], _ done: @escaping Done) {
+        guard let server = postgres.server, server.phase == .standby, !server.isGateOpen else {
+            return done(.failed("Postgres is no standby with a closed gate"))
+        }
+        stop(.seconds(10), leavingBehind: []) { [self] result in
+            guard result == .done, machine.guardian.process.isRunning else {
+                return done(.failed("it did not stop"))
+            }
+            postgres.directory?.histories = []
+            if let held = postgres.directory?.unreplayable,
+                let fork = forks.first(where: { $0.timeline == world.wal.timeline(of: held) }),
+                fork.lsn >= postgres.position.lsn
+            {
+                postgres.directory?.unreplayable = world.wal.prefix(of: held, upTo: fork.lsn)
+            }
+            postgres.start(asPrimary: false, postgres.directory?.configuration)
+            after(time(10, upTo: 40)) { done(.done) }
+        }
+    }
+
     private func follow(_ upstream: Upstream, _ done: @escaping Done) {
         after(time(2, upTo: 30)) { [self] in
             guard let phase = postgres.server?.phase, phase == .standby || phase == .recovering else {
@@ -284,7 +308,7 @@ final class OrderLane {
         }
         let timeline = world.wal.timeline(of: log)
         guard timeline == plan.timeline else { return .failed("promoted on timeline \(timeline)") }
-        return .promoted(timeline: timeline, switchLSN: start)
+        return .promoted(TimelineFork(parent: postgres.claimedParent, child: timeline, lsn: start))
     }
 
     private func configure(_ configuration: ManagedConfiguration, _ done: @escaping Done) {

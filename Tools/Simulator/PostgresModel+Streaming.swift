@@ -78,18 +78,20 @@ extension PostgresModel {
         if let refusal = refusal(upstream, mine: mine, theirs: theirs)
             ?? (mine.log.end < source.postgres.oldestWAL ?? .zero ? "the WAL has been removed" : nil)
             ?? source.postgres.loginRefusal(upstream, mayFallBack: server?.mayFallBack == true)
+            ?? prepareStream(from: theirs.log)
         {
             world.note(machine, "no stream from \(source.id): \(refusal)")
             return PostgresModel.refusedRetryInterval
         }
         connectAttempt += 1
         let number = connectAttempt
+        let end = (directory?.unreplayable ?? directory?.log ?? mine.log).end
         server?.receiver = Receiver(
             number: number, source: source.index, sourceLife: source.postgres.postmaster.life,
             name: upstream.applicationName, lastHeard: world.now)
         source.postgres.server?.senders[machine.index] = Sender(
-            name: upstream.applicationName, receiver: number, sent: mine.log.end, flushed: mine.log.end,
-            rule: serving.rule, isStreaming: mine.log.end >= theirs.log.end)
+            name: upstream.applicationName, receiver: number, sent: end, flushed: end,
+            rule: serving.rule, isStreaming: end >= theirs.log.end)
         world.note(machine, "streams from \(source.id) as \(upstream.applicationName)")
         world.observe(.streamBegan(machine, from: source))
         watchStream(number)
@@ -106,9 +108,7 @@ extension PostgresModel {
 
     private func refusal(_ upstream: Upstream, mine: Directory, theirs: Directory) -> String? {
         guard mine.systemIdentifier == theirs.systemIdentifier else { return "another system identifier" }
-        if upstream.foreignParameters != nil {
-            return world.wal.refusal(of: mine.log, by: theirs.log)?.rawValue
-        }
+        if upstream.foreignParameters != nil { return nil }
         guard let configuration = theirs.configuration else { return "not configured" }
         guard configuration.memberAddresses.contains(machine.address),
             configuration.credentials.replicationRole == upstream.role
@@ -118,7 +118,7 @@ extension PostgresModel {
         guard configuration.slots.contains(upstream.slot) else {
             return "replication slot \(upstream.slot) does not exist"
         }
-        return world.wal.refusal(of: mine.log, by: theirs.log)?.rawValue
+        return nil
     }
 
     /// Notices a dead upstream: at once when its machine says so, by silence otherwise.
@@ -204,11 +204,17 @@ extension PostgresModel {
     private func receive(_ part: Log, from source: Machine) {
         guard let mine = directory?.log else { return }
         if !world.wal.contains(mine, in: part) { world.observe(.receivedForeignBytes(machine, from: source)) }
-        directory?.log = part
-        queueForReplay(bytes: mine.end.behind(part.end))
+        if directory?.unreplayable != nil {
+            directory?.unreplayable = part
+            world.schedule.add(after: .milliseconds(1), for: postmaster) { [self] in noticeFlaw() }
+        } else {
+            directory?.log = part
+            queueForReplay(bytes: mine.end.behind(part.end))
+        }
+        passHistories()
         server?.hasReceived = true
         server?.receiver?.lastHeard = world.now
-        if source.postgres.isWritable, part.end >= source.postgres.position.lsn {
+        if source.postgres.isWritable, position.lsn >= source.postgres.position.lsn {
             machine.hasOlderData = false
         }
         world.observe(.flushed(machine, from: source))

@@ -21,6 +21,12 @@ final class PostgresModel {
         /// Another manager ran it last.
         var isAdopted = false
         var major = 15
+        /// All the WAL that is there, if the record after `log` is damaged or missing.
+        var unreplayable: Log?
+        /// The starts of the later timelines whose history files are there, oldest first.
+        var histories: [Log] = []
+        /// Where pg_resetwal has begun the WAL anew.
+        var origin: LSN?
     }
 
     enum Phase { case recovering, standby, promoting, primary, stopping }
@@ -46,6 +52,12 @@ final class PostgresModel {
         var unread: Log?
         var replayEnd: WorldTime?
         var checkpointBegan: WorldTime?
+        /// Until then replay has not come to the record that it can't read.
+        var damageHiddenUntil = WorldTime.zero
+        /// It streams a later timeline without the WAL at the fork.
+        var hasGap = false
+        /// The start of the later timeline that it has chosen to follow.
+        var aim: Log?
     }
 
     /// The standby's end of a stream.
@@ -87,6 +99,8 @@ final class PostgresModel {
     /// The guard has stopped all its processes.
     private(set) var isHalted = false
     private(set) var promotionBegan = WorldTime.zero
+    /// The parent in the history file of the last promotion.
+    private(set) var claimedParent: Timeline = 0
     var connectAttempt = 0
     var ruleVersion = 0
     /// Nil while the database is small and idle.
@@ -125,12 +139,14 @@ final class PostgresModel {
             world.fail("torn data", "\(machine.id) starts data that pg_upgrade has worked on")
         }
         directory?.configuration = configuration
+        rereadFiles(knowing: configuration?.history)
         let wasClean = directory?.stoppedCleanly ?? true
         directory?.stoppedCleanly = false
         directory?.hasStandbySignal = !asPrimary
         if !postmaster.isAlive { postmaster.start() }
         let rule = configuration?.synchronousStandbys ?? .none
         server = Server(asPrimary: asPrimary, rule: rule, isWaitPublished: rule != .none)
+        server?.aim = directory?.histories.last
         machine.guardian.started(asPrimary: asPrimary)
         world.observe(.ruleChanged(machine))
         world.note(machine, "Postgres starts as \(asPrimary ? "primary" : "standby")")
@@ -167,6 +183,7 @@ final class PostgresModel {
         world.note(machine, "Postgres is \(running.asPrimary ? "primary" : "standby") at \(position)")
         if running.asPrimary {
             cutPiece()
+            directory?.unreplayable = nil
             server?.unread = directory?.log
             append(WriteAheadLog.checkpointBytes, write: nil)
             runArchiver()
@@ -294,7 +311,11 @@ final class PostgresModel {
         guard server?.phase == .promoting else { return }
         cutPiece()
         guard let log = directory?.log else { return }
-        var number = world.wal.timeline(of: log) + 1
+        // Postgres names the timeline that it aims at as the parent, whatever WAL it has.
+        claimedParent = world.wal.timeline(of: server?.aim ?? log)
+        directory?.histories = []
+        directory?.unreplayable = nil
+        var number = claimedParent + 1
         while skipping.contains(number) { number += 1 }
         let promoted = world.wal.promote(log, to: number)
         // A walsender that has sent a partial record past the fork ends its stream.
@@ -363,6 +384,7 @@ final class PostgresModel {
         report.checkpointTimeline = directory.checkpointTimeline
         report.version = "\(directory.major).18"
         report.upgrade = upgrade?.stage
+        if server?.isGateOpen != true, server?.phase != .primary { report.walOrigin = directory.origin }
         if upgrade?.stage.step.barsOldData == true { return report }
         guard let server else {
             // Of a standby, and after a crash, the control file tells a lower bound only: here, where the
@@ -387,6 +409,7 @@ final class PostgresModel {
             if whole != position { report.begunRecordEnd = position.lsn }
         }
         describeReplay(&report)
+        describeFlaws(&report)
         if let receiver = server.receiver {
             report.streaming = true
             report.streamingFrom = server.upstream.map { "\($0.address):\($0.port)" }

@@ -48,10 +48,8 @@ final class WriteAheadLog {
     /// An end-of-recovery or shutdown checkpoint record.
     static let checkpointBytes: UInt64 = 112
 
-    func create(timeline: Timeline) -> Log {
-        add(
-            Branch(
-                timeline: timeline, parent: nil, start: WriteAheadLog.firstLSN, end: WriteAheadLog.firstLSN))
+    func create(timeline: Timeline, at start: LSN = firstLSN) -> Log {
+        add(Branch(timeline: timeline, parent: nil, start: start, end: start))
     }
 
     /// A promotion: a new timeline from where the WAL ends, begun by its end-of-recovery record.

@@ -6,6 +6,7 @@ let usage = """
     usage: matriarch-nemesis [--minutes N] [--seed N] [--nodes N] [--only NAME,…] [--loads NAME,…]
                              [--history FILE] [--archive] [--operator] [--keep-sessions] [--alarms]
            matriarch-nemesis soak [--minutes N]
+           matriarch-nemesis copies|files [--minutes N] [--seed N] [--only NAME,…]
 
     Makes a cluster on this machine, breaks it in ever new ways while clients write, and tells whether
     anything that they were told was untrue. Needs root; touches nothing but its own namespaces and files.
@@ -28,6 +29,12 @@ let usage = """
 
     soak runs pgbench with a failover each minute, and tells whether programs or their files grow.
 
+    copies gives one member a flaw in each round, and tells whether what it acknowledges can be replayed.
+    --only     of: \(Drill.copies.names.joined(separator: ", "))
+
+    files lets each operation of the agents on a file fail once, and tells whether all members recover.
+    --only     of: \(Drill.files.names.joined(separator: ", "))
+
     Exits with 0 when all is well, with 1 when something is wrong.
     """
 
@@ -36,7 +43,7 @@ func fail(_ text: String, _ code: Int32) -> Never {
     exit(code)
 }
 
-func options(_ words: ArraySlice<String>, isSoak: Bool) -> Nemesis.Options {
+func options(_ words: ArraySlice<String>, isSoak: Bool, drill: Drill?) -> Nemesis.Options {
     var options = Nemesis.Options()
     var rest = words
     while let name = rest.popFirst() {
@@ -45,6 +52,9 @@ func options(_ words: ArraySlice<String>, isSoak: Bool) -> Nemesis.Options {
             exit(0)
         }
         if isSoak, name != "--minutes" { fail("soak takes no \(name); see --help", 64) }
+        if let drill, !["--minutes", "--seed", "--only"].contains(name) {
+            fail("\(drill) takes no \(name); see --help", 64)
+        }
         let switches: [String: WritableKeyPath<Nemesis.Options, Bool>] = [
             "--archive": \.archives, "--keep-sessions": \.keepsSessions, "--operator": \.hasOperator,
             "--alarms": \.judgesAlarms,
@@ -63,7 +73,7 @@ func options(_ words: ArraySlice<String>, isSoak: Bool) -> Nemesis.Options {
         case "--only":
             options.only = Set(value.split(separator: ",").map(String.init))
             isTaken = options.only.isSubset(
-                of: Nemesis.faultNames + Nemesis.drillNames + Nemesis.operationNames)
+                of: drill?.names ?? Nemesis.faultNames + Nemesis.drillNames + Nemesis.operationNames)
             if !options.only.isDisjoint(with: Nemesis.operationNames) { options.hasOperator = true }
         case "--loads":
             options.loads = Set(value.split(separator: ",").map(String.init))
@@ -86,12 +96,19 @@ func take<Value>(_ value: Value?, _ target: inout Value) -> Bool {
 }
 
 let isSoak = CommandLine.arguments.dropFirst().first == "soak"
-let chosen = options(CommandLine.arguments.dropFirst(isSoak ? 2 : 1), isSoak: isSoak)
+let drill = CommandLine.arguments.dropFirst().first.flatMap(Drill.init)
+let chosen = options(
+    CommandLine.arguments.dropFirst(isSoak || drill != nil ? 2 : 1), isSoak: isSoak, drill: drill)
 guard Machine.isRoot else { fail("network namespaces need root", 77) }
 do {
     if isSoak {
         guard try Soak(minutes: chosen.minutes).run().isEmpty else { exit(1) }
         printLine("All is well: nothing has grown beyond its bound")
+    } else if let drill {
+        guard try drill.run(minutes: chosen.minutes, from: chosen.seed, only: chosen.only).isEmpty else {
+            exit(1)
+        }
+        printLine("All is well: nothing acknowledged was lost, and every member recovered")
     } else {
         printLine("seed \(chosen.seed)")
         guard try Nemesis(chosen).run().isEmpty else { exit(1) }

@@ -172,7 +172,9 @@ WITHOUT_CLUSTER = [
         "targets",
         tests=WAITING,
         note="real sockets, processes and single Postgres servers; 6 minutes, 1 in `make check`",
-        without=tagged("figures", "unprivileged", "slowOnPostgres", "migration"),
+        without=tagged(
+            "figures", "unprivileged", "slowOnPostgres", "migration", "conformance"
+        ),
         after=TESTS_BUILT,
         share=1,
     ),
@@ -228,6 +230,18 @@ def nemesis(
         needs_root=True,
         minutes=minutes + 10,
         note=f"inflicts faults on a real cluster while clients write; {minutes} min",
+    )
+
+
+def drill(kind: str, minutes: float, seed: int) -> Stage:
+    return Stage(
+        f"{kind} drill",
+        f'"$MATRIARCH_BIN/matriarch-nemesis" {kind} --minutes {minutes} --seed {seed}',
+        after=ALL_BUILT,
+        isolated=True,
+        needs_root=True,
+        minutes=int(minutes) + 10,
+        note="rounds of generated faults on clusters of their own; a minute each",
     )
 
 
@@ -300,6 +314,9 @@ version_names = Stage(
     after=ALL_BUILT,
     share=1,
 )
+conformance = Stage(
+    "conformance", tests=tagged("conformance"), after=ALL_BUILT, minutes=40
+)
 crowd = Stage("crowd", after=ALL_BUILT, alone=True, minutes=30)
 # Six nodes need twice the share of three.
 regions = Stage(
@@ -360,6 +377,9 @@ def release_installation(system: str) -> Stage:
 TEST = [
     # The same strikes each time, so that a red run can be repeated.
     nemesis("nemesis", minutes=1, seed=1),
+    # One round each.
+    drill("copies", minutes=0.01, seed=35),
+    drill("files", minutes=0.01, seed=0),
     replace(
         package,
         name="install",
@@ -381,7 +401,9 @@ TEST = [
 
 
 def single_servers(major: int) -> Stage:
-    without = tagged("figures") + (tagged("from15") if major < 15 else ())
+    without = tagged("figures", "conformance")
+    if major < 15:
+        without += tagged("from15")
     if major == 19:
         # The unpacked build has another glibc than the agent, which rightly names that.
         without += ("/onlyAnotherCollationVersion",)
@@ -636,6 +658,11 @@ def parts(seed: int) -> dict[str, list[Stage]]:
                 variables=PREVIOUS,
             )
         ],
+        "proof": [
+            drill("copies", minutes=40, seed=seed),
+            drill("files", minutes=40, seed=seed),
+            *(on_major(major, conformance) for major in (14, 18)),
+        ],
         "fuzz": [Stage("fuzz", "scripts/fuzz 30", share=2, minutes=30)],
         "seeds": [
             replace(
@@ -699,6 +726,9 @@ def gate(seed: int) -> list[Stage]:
     once = [
         operated_nemesis(5, seed),
         nemesis("alarmed nemesis", minutes=5, seed=seed + 4, flags="--alarms"),
+        drill("copies", minutes=5, seed=seed),
+        drill("files", minutes=5, seed=seed),
+        drawn(conformance, 14, 18),
         drawn(regions, 0, *OTHER_MAJORS),
         *(stages[name] for name in on_default),
         replace(stages["sessions"], without=tagged("clients")),

@@ -238,7 +238,10 @@ private struct BackupCatalogReader {
         let oldest = cluster.branches.first?.timeline ?? cluster.timeline
         var history = TimelineHistory(parsing: "")
         if info.backups.contains(where: { $0.timeline < oldest }) {
-            let own = WALDirectory(tool.instance.dataDirectory).history(oldest)
+            let own: TimelineHistory?
+            do { own = try WALDirectory(tool.instance.dataDirectory).history(oldest) } catch {
+                throw BackupError("\(error)")
+            }
             history = if let own, own.start != nil { own } else { try archived(oldest) }
         }
         history.branches += cluster.branches

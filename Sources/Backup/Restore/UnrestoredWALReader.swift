@@ -17,13 +17,13 @@ struct UnrestoredWALReader {
         let (control, wal) = (
             try ControlData.read(restore.instance), WALDirectory(restore.instance.dataDirectory)
         )
-        guard let start = wal.history(control.timeline)?.start else {
+        guard let start = try wal.history(control.timeline)?.start else {
             throw BackupError(
                 "the restored data has no history file of timeline \(control.timeline), "
                     + "which would show where WAL replay ended")
         }
         (self.restore, self.start, segmentBytes) = (restore, start, control.segmentBytes)
-        history = wal.history(restore.plan.timeline) ?? TimelineHistory(parsing: "")
+        history = try wal.history(restore.plan.timeline) ?? TimelineHistory(parsing: "")
     }
 
     /// Passes the transactions to `order` until it has reached a decision. At most two WAL segments are on

@@ -59,7 +59,7 @@ struct SavedOriginalConfigFiles {
     ///
     /// - Returns: The name of that directory, relative to the data directory.
     func keep() throws -> String {
-        let path = Files.unusedName(old.data(Self.name))
+        let path = try Files.unusedName(old.data(Self.name))
         try Files.renameDurably(pending, to: path)
         return String(path.dropFirst(old.dataDirectory.count + 1))
     }

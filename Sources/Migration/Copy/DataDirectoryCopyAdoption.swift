@@ -123,7 +123,7 @@ public struct DataDirectoryCopyAdoption {
     private func setAsideOldData() throws {
         for path in [instance.previousDirectory, instance.previousDirectory + ".unfinished"]
         where Files.exists(path) {
-            let aside = Files.unusedName(instance.dataDirectory + ".origin")
+            let aside = try Files.unusedName(instance.dataDirectory + ".origin")
             try Files.renameDurably(path, to: aside)
             try note([
                 "an old data directory, left over from a clone in the original cluster, was moved to "

@@ -27,7 +27,9 @@ public struct DataDirectoryRelease {
 
     /// An unused path for the directory in which the previous configuration files are saved. A run that is
     /// repeated after a crash must be given the same path as the first run.
-    public var unusedSavedFilesDirectory: String { Files.unusedName(instance.data("before-release")) }
+    public var unusedSavedFilesDirectory: String {
+        get throws { try Files.unusedName(instance.data("before-release")) }
+    }
 
     /// Returns the notes that the release would show to the operator, without changing anything.
     public func preview() throws -> [String] {

@@ -88,7 +88,7 @@ public struct ReleasedMember {
     func applicationName(of member: Member) -> String {
         let name = member.id.name
         let isUnique = dataMembers.count { $0.id.name.lowercased() == name.lowercased() } == 1
-        return isUnique && name.utf8.count < 64 ? name : member.synchronousName
+        return isUnique && name.utf8.count < 64 ? name : member.copyName
     }
 
     /// The value of `synchronous_standby_names` after the release. A standby gets the setting too, because it

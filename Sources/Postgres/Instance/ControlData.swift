@@ -27,6 +27,9 @@ package struct ControlData: Hashable, Sendable {
     /// The REDO location of the latest checkpoint, where replay begins after a crash.
     package var redo: LSN
     var properties: DataProperties
+    /// Whether `wal_level` was `minimal`, which is what pg_resetwal writes. Postgres then can't start as a
+    /// standby.
+    var isWALMinimal: Bool
     /// The primary's values of the settings that a standby must match or exceed, such as `max_connections`.
     /// The keys are the names used in postgresql.conf.
     package var required: [String: Int]
@@ -105,6 +108,7 @@ package struct ControlData: Hashable, Sendable {
         redo = try value("Latest checkpoint's REDO location") { LSN($0) }
         properties = DataProperties(
             ofLocalDataWith: try field("Data page checksum version"), segmentBytes: segmentBytes)
+        isWALMinimal = fields["wal_level setting"] == "minimal"
         required = [:]
         for (name, setting) in Self.settingNames {
             required[setting] = try value("\(name) setting"[...]) { Int($0) }

@@ -48,7 +48,7 @@ package enum DataDirectory {
                     + "-R \(CurrentUser.name) \(directory.shellQuoted)"
             )
         }
-        guard Files.exists(instance.data("PG_VERSION")) else {
+        guard try Files.isPresent(instance.data("PG_VERSION")) else {
             throw PostgresError.refused(
                 directory,
                 "the directory is not empty, but is not a Postgres data directory: PG_VERSION is missing")
@@ -57,7 +57,7 @@ package enum DataDirectory {
         let binaries = try binaryVersion(instance)
         // The versions may differ while `tornMarker` exists, because an upgrade or a clone changes both the
         // data and the binaries during that time.
-        guard version == binaries || Files.exists(instance.tornMarker) else {
+        guard try version == binaries || Files.isPresent(instance.tornMarker) else {
             let bin = instance.binDirectory
             throw PostgresError.refused(
                 directory,
@@ -72,7 +72,8 @@ package enum DataDirectory {
     /// a new clone would repair.
     package static func check(_ instance: PostgresInstance) throws {
         try checkKind(instance)
-        guard Files.exists(instance.data("global/pg_control")) || Files.exists(instance.tornMarker) else {
+        guard try Files.isPresent(instance.data("global/pg_control")) || Files.isPresent(instance.tornMarker)
+        else {
             throw PostgresError.refused(
                 instance.dataDirectory, "the control file global/pg_control is missing")
         }
@@ -83,7 +84,7 @@ package enum DataDirectory {
     /// file.
     package static func checkForStart(_ instance: PostgresInstance) throws {
         try check(instance)
-        if Files.exists(instance.tornMarker) {
+        if try Files.isPresent(instance.tornMarker) {
             throw PostgresError.refused(
                 instance.dataDirectory,
                 "this directory is unusable, because a rewind was interrupted. The member must be "
@@ -124,8 +125,10 @@ package enum DataDirectory {
     /// undamaged.
     static func releasePrevious(_ instance: PostgresInstance) {
         let previous = PreviousDataDirectory(instance: instance)
-        guard previous.exists, !previous.isKept, !DamageRecord.of(instance).isCloneUnchecked else { return }
         do {
+            guard try previous.exists, !previous.isKept, !DamageRecord.of(instance).isCloneUnchecked else {
+                return
+            }
             try previous.remove(version: binaryVersion(instance))
             Log.notice("the old data directory was removed, because the new clone is valid")
         } catch {

@@ -33,6 +33,7 @@ package enum PostgresFiles {
             + "|pg_internal[.]init([.][0-9]+)?",
         "pg_tblspc": "[0-9]+",
         "pg_wal": "[0-9A-F]{24}([.]partial|[.][0-9A-F]{8}[.]backup)?|[0-9A-F]{8}[.]history"
+            + "|[0-9A-F]{8}[.]history[.]set-aside([.][0-9]+)?"
             + "|archive_status|summaries|xlogtemp[.][0-9]+|RECOVERYXLOG|RECOVERYHISTORY",
     ]
 
@@ -49,7 +50,7 @@ package enum PostgresFiles {
     /// Durably moves Postgres's files from the directory `old` to the directory `new`. Between different file
     /// systems, the files are copied and then removed.
     static func move(_ subpath: String = "", from old: String, to new: String) throws {
-        if !Files.exists(new) { try Files.makeDirectory(new, mode: try Files.mode(of: old) | 0o700) }
+        if try !Files.isPresent(new) { try Files.makeDirectory(new, mode: try Files.mode(of: old) | 0o700) }
         let names = try names(in: old, as: subpath)
         for name in names { try moveEntry(child(name, of: subpath), "\(old)/\(name)", to: "\(new)/\(name)") }
         if !names.isEmpty { for directory in [new, old] { try Files.syncDirectory(directory) } }
@@ -59,11 +60,11 @@ package enum PostgresFiles {
     /// one of Postgres's directories, only its contents are moved, and `old` stays in place.
     static func moveEntry(_ subpath: String, _ old: String, to new: String) throws {
         if directories.contains(subpath) {
-            if Files.isDirectory(old) { try move(subpath, from: old, to: new) }
+            if try Files.leadsToDirectory(old) { try move(subpath, from: old, to: new) }
             return
         }
-        let isDirectory = isDirectory(subpath, old)
-        if !isDirectory || (Files.kind(of: old) == S_IFDIR && !Files.exists(new)) {
+        let isDirectory = try isDirectory(subpath, old)
+        if try !isDirectory || (Files.kindIfPresent(old) == S_IFDIR && !Files.isPresent(new)) {
             do throws(SystemError) { return try Files.move(old, to: new) } catch {
                 // The code below moves the contents instead if the target is on another file system (EXDEV),
                 // or if the source is a mount point. Renaming a mount point fails with EBUSY, or with EACCES
@@ -86,7 +87,7 @@ package enum PostgresFiles {
     static func copy(_ subpath: String, from old: String, to new: String) throws {
         for name in try names(in: old, as: subpath) {
             let (inner, source, target) = (child(name, of: subpath), "\(old)/\(name)", "\(new)/\(name)")
-            if isDirectory(inner, source) {
+            if try isDirectory(inner, source) {
                 try Files.makeDirectory(target, mode: try Files.mode(of: source))
                 try copy(inner, from: source, to: target)
             } else {
@@ -103,10 +104,10 @@ package enum PostgresFiles {
             let (inner, path) = (child(name, of: subpath), "\(directory)/\(name)")
             if directories.contains(inner) {
                 try remove(inner, in: path)
-            } else if isDirectory(inner, path) {
+            } else if try isDirectory(inner, path) {
                 try remove(inner, in: path)
                 try removeIfEmpty(path)
-            } else if Files.exists(path) {
+            } else if try Files.isPresent(path) {
                 try system("unlink", path) { unlink(path) }
             }
         }
@@ -127,13 +128,14 @@ package enum PostgresFiles {
 
     /// Whether `path` should be treated as a directory. A symbolic link is followed only if it is a database
     /// directory under base, because any other link could point to files that do not belong to Postgres.
-    private static func isDirectory(_ subpath: String, _ path: String) -> Bool {
-        Files.directory(of: subpath) == "base" ? Files.isDirectory(path) : Files.kind(of: path) == S_IFDIR
+    private static func isDirectory(_ subpath: String, _ path: String) throws -> Bool {
+        try Files.directory(of: subpath) == "base"
+            ? Files.leadsToDirectory(path) : Files.kindIfPresent(path) == S_IFDIR
     }
 
     private static func copyFile(_ old: String, to new: String) throws {
-        if let target = Files.target(of: old) { return try Files.replaceLink(new, to: target) }
-        guard Files.kind(of: old) == S_IFREG else {
+        if let target = try Files.targetIfLink(old) { return try Files.replaceLink(new, to: target) }
+        guard try Files.kindIfPresent(old) == S_IFREG else {
             throw PostgresError.refused(
                 "copying \(old)", "only regular files and links can be copied: remove this file")
         }

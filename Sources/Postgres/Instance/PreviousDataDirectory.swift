@@ -14,7 +14,7 @@ struct PreviousDataDirectory {
     /// moved, `tornMarker` is created to mark the data directory as incomplete.
     func moveDataAside() throws {
         try Files.makeDirectory(partial)
-        if let path = WALStorage(instance: instance).present, Files.isDirectory(path) {
+        if let path = try WALStorage(instance: instance).present, try Files.leadsToDirectory(path) {
             let kept = "\(path)/\(WALStorage.previousName)"
             try Files.removeTree(kept)
             try Files.makeDirectories(kept, mode: 0o700)
@@ -25,7 +25,7 @@ struct PreviousDataDirectory {
         for name in try Files.list(instance.dataDirectory)
         where name == "PG_VERSION" || name.hasSuffix(".conf") {
             let file = instance.data(name)
-            guard Files.kind(of: file) == S_IFREG, access(file, R_OK) == 0 else { continue }
+            guard try Files.kindIfPresent(file) == S_IFREG, access(file, R_OK) == 0 else { continue }
             try Files.copyDurably(file, to: "\(partial)/\(name)")
         }
         try Files.syncDirectory(Files.directory(of: partial))
@@ -37,24 +37,24 @@ struct PreviousDataDirectory {
     /// interrupted before it created `tornMarker`, no file has moved yet, and the temporary directory is
     /// removed instead.
     func finishMovingDataAside() throws {
-        guard Files.exists(partial) else { return }
-        guard Files.exists(instance.tornMarker) else { return try Files.removeTree(partial) }
+        guard try Files.isPresent(partial) else { return }
+        guard try Files.isPresent(instance.tornMarker) else { return try Files.removeTree(partial) }
         try PostgresFiles.move(from: instance.dataDirectory, to: partial)
         try Files.renameDurably(partial, to: instance.previousDirectory)
     }
 
     /// The existing directories that hold the old data's WAL.
-    private var keptWAL: [String] {
-        let linked = Files.target(of: instance.previousDirectory + "/pg_wal")
+    private func keptWAL() throws -> [String] {
+        let linked = try Files.targetIfLink(instance.previousDirectory + "/pg_wal")
         let paths = [
-            linked, WALStorage(instance: instance).wanted.map { "\($0)/\(WALStorage.previousName)" },
+            linked, try WALStorage(instance: instance).wanted.map { "\($0)/\(WALStorage.previousName)" },
         ]
-        return paths.compactMap { $0 }.filter {
-            $0.hasSuffix("/" + WALStorage.previousName) && Files.exists($0)
+        return try paths.compactMap { $0 }.filter {
+            try $0.hasSuffix("/" + WALStorage.previousName) && Files.isPresent($0)
         }
     }
 
-    var exists: Bool { Files.exists(instance.previousDirectory) || !keptWAL.isEmpty }
+    var exists: Bool { get throws { try Files.isPresent(instance.previousDirectory) || !keptWAL().isEmpty } }
 
     /// The Postgres major version of the old data. It is nil if there is no old data.
     var version: String? {
@@ -68,7 +68,7 @@ struct PreviousDataDirectory {
     var isKept: Bool { !Files.isMissing(keepMarker) }
 
     func keep(because reason: String) throws {
-        guard Files.exists(instance.previousDirectory), !isKept else { return }
+        guard try Files.isPresent(instance.previousDirectory), !isKept else { return }
         try Files.replaceDurably(keepMarker, Array((reason + "\n").utf8))
         Log.warning(
             "the old data directory \(instance.previousDirectory) stays until you remove it: \(reason)")
@@ -85,7 +85,7 @@ struct PreviousDataDirectory {
         let suffix = ".\(Files.stamp(keepMarker)?.changed ?? 0)"
         let spaces = try Tablespace.linked(from: directory).map { "pg_tblspc/" + $0.oid }
         for link in (spaces + ["pg_wal"]).map({ "\(directory)/\($0)" }) {
-            guard let target = Files.target(of: link),
+            guard let target = try Files.targetIfLink(link),
                 [Tablespace.previousName, WALStorage.previousName].contains(where: target.hasSuffix)
             else { continue }
             if !Files.isMissing(target) { try Files.renameDurably(target, to: target + suffix) }
@@ -108,7 +108,7 @@ struct PreviousDataDirectory {
         }
         try Tablespace.discard(
             of: instance.previousDirectory, staying: instance.dataDirectory, version: version)
-        for directory in keptWAL { try Files.removeTree(directory) }
+        for directory in try keptWAL() { try Files.removeTree(directory) }
         try Files.removeTree(instance.previousDirectory)
     }
 }

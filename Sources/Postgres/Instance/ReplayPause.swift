@@ -19,7 +19,11 @@ package struct ReplayPause {
 
     /// The extra settings for starting Postgres while a pause is recorded. Postgres cannot start with replay
     /// paused, so the maximum `recovery_min_apply_delay` is used to stop replay before the next commit.
-    var startSettings: [(String, String)] { isMarked ? [("recovery_min_apply_delay", "\(Int32.max)")] : [] }
+    var startSettings: [(String, String)] {
+        get throws(SystemError) {
+            try Files.isPresent(instance.pauseMarker) ? [("recovery_min_apply_delay", "\(Int32.max)")] : []
+        }
+    }
 
     package func forget() throws(SystemError) {
         if isMarked { try Files.removeDurably(instance.pauseMarker) }

@@ -90,8 +90,8 @@ package struct Tablespace: Hashable {
     func install(version: String, keepsOld: Bool) throws {
         for name in try Self.contents(staging, version: version) {
             let target = "\(path)/\(name)"
-            if Files.exists(target) {
-                if keepsOld, !Files.exists(previous) {
+            if try Files.isPresent(target) {
+                if keepsOld, try !Files.isPresent(previous) {
                     try Files.makeDirectory(previous)
                     try Files.renameDurably(target, to: "\(previous)/\(name)")
                 } else {
@@ -115,7 +115,9 @@ package struct Tablespace: Hashable {
             try Files.removeTree(space.previous)
             // Data is removed only if it is certainly unused. Two links may reach the same directory by
             // different paths, and a link that is currently dangling might also refer to that directory.
-            let mayBeUsed = used.contains { Files.isSame($0.path, space.path) || !Files.isDirectory($0.path) }
+            let mayBeUsed = try used.contains {
+                try Files.leadToSameFile($0.path, space.path) || !Files.leadsToDirectory($0.path)
+            }
             if !mayBeUsed { try space.remove(version) }
         }
     }

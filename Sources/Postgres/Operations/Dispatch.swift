@@ -56,6 +56,7 @@ extension OperationContext {
             }
         case .freeze: try FreezeStandbyOperation().run(in: self)
         case .follow(let upstream): try FollowUpstreamOperation(upstream: upstream).run(in: self)
+        case .rereadWAL(let last, let forks): try RereadWAL(timeline: last, forksToCut: forks).run(in: self)
         case .compareWAL(let plan):
             found.comparison = try CompareWAL(own: plan.own, context: self).run(
                 with: plan.upstream, of: plan.systemIdentifier)

@@ -41,10 +41,12 @@ struct InitializeDataDirectory {
             try context.requireStopped(doing)
             // An earlier bootstrap attempt adopted this data and then stopped. The data is the operator's, so
             // it must be kept, unlike the leftover of an initdb.
-            if Files.exists(instance.adoptedMarker) { return try markBootstrap(in: instance.dataDirectory) }
+            if try Files.isPresent(instance.adoptedMarker) {
+                return try markBootstrap(in: instance.dataDirectory)
+            }
         }
         try DataDirectory.checkReplaceable(instance)
-        if Files.isDirectory(instance.adoptedDirectory) {
+        if try Files.leadsToDirectory(instance.adoptedDirectory) {
             try markBootstrap(in: instance.adoptedDirectory)
             try Files.removeTree(instance.dataDirectory)
             return try Files.renameDurably(instance.adoptedDirectory, to: instance.dataDirectory)

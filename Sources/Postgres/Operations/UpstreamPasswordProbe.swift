@@ -52,7 +52,8 @@ struct UpstreamPasswordProbe {
             return .makeRoom(plan)
         case .checkpoint(let successor, let warming):
             return .checkpoint(successor: successor, warming: warming.map { settled($0) })
-        case .follow, .initialize, .startStandby, .startPrimary, .stop, .freeze, .promote, .configure,
+        case .follow, .initialize, .startStandby, .startPrimary, .stop, .freeze, .rereadWAL, .promote,
+            .configure,
             .tendSlots, .archive, .upgrade, .surveySource, .clients:
             return order
         }

@@ -19,7 +19,7 @@ final class StatusQuery {
     private var served: (postmaster: Postmaster, handle: ProcessHandle?)?
     private var checkedVersion: Files.FileVersionStamp?
     private var control: (stamp: Files.FileVersionStamp, programs: String, data: ControlData)?
-    private var listed: (stamp: Files.FileVersionStamp, timelines: [Timeline])?
+    private var inspector: StandbyWALInspector
     private var unansweredSince: Instant?
     /// After Postgres has refused a login because it is starting or stopping, the agent makes no new login
     /// until this time, unless `postmaster.pid` shows that the server is ready.
@@ -48,6 +48,7 @@ final class StatusQuery {
         (self.instance, self.options) = (instance, options)
         gate = WALReceiverGate(instance: instance)
         tls = TLSDriftMonitor(instance)
+        inspector = StandbyWALInspector(instance)
     }
 
     /// Returns a report on the current state of Postgres. Returns nil if Postgres did not answer, but has not
@@ -116,7 +117,9 @@ final class StatusQuery {
                 "the agent could not determine the status of Postgres", [("error", "\(error)")])
             // The agent's own lack of descriptors or memory says nothing about Postgres.
             if (error as? SystemError)?.isShortage == true { return nil }
-            return remember(running(.starting, postmaster))
+            var report = running(.starting, postmaster)
+            report.error = "\(error)"
+            return remember(report)
         }
     }
 
@@ -144,6 +147,7 @@ final class StatusQuery {
             // The postmaster has changed, so everything known about the previous one is discarded.
             disconnect()
             settings.forget()
+            inspector = StandbyWALInspector(instance)
             (last, unansweredSince) = (nil, nil)
         }
         served = found.map { ($0, try? ProcessHandle($0.entry)) }
@@ -172,7 +176,7 @@ final class StatusQuery {
 
     /// Reports the gate as closed only if no walreceiver can connect and no walreceiver is still running.
     private func gateState(_ postmaster: Postmaster) -> PostgresReport.Gate {
-        if gate.hasService { return .open }
+        if !gate.isShut { return .open }
         guard let receivers = try? postmaster.walReceivers(), receivers.isEmpty else { return .open }
         return .closed
     }
@@ -186,8 +190,9 @@ final class StatusQuery {
         // no WAL arrives once the gate is closed, and a startup process that waits for WAL has replayed all
         // of it. The gate is not read for a server that was already seen as primary, because it has none.
         let gate = last?.state == .primary ? .open : gateState(postmaster)
-        let isUnfed = gate == .closed || last?.state == .standby && last?.streaming == false
-        let replay = isUnfed ? try replay(session, deadline) : nil
+        let isUnfed =
+            gate == .closed || last?.state == .standby && last?.streaming == false || inspector.isStalled
+        var replay = isUnfed ? try replay(session, deadline) : nil
         guard
             let facts = ServerStatusRow(
                 try session.query(repeated: ServerStatusRow.question, until: deadline))
@@ -202,12 +207,11 @@ final class StatusQuery {
         report.foundingMarker = bootstrapMarker
         if facts.isRecovering {
             report.gate = gate
-            let isExhausted =
-                replay == .exhausted || (replay == .underWay && isRereadingWAL(postmaster, facts))
+            if replay == .underWay, isRereadingWAL(postmaster, facts) { replay = .retrying }
             report.isReplayHeldUp = gate == .closed && replay == .heldUp
-            report.hasReplayedAll = gate == .closed && isExhausted
-            report.hasBacklog = facts.stream == nil && !isExhausted
-            try describeStandby(facts, &report)
+            report.hasBacklog = facts.stream == nil && replay?.seemsExhausted != true
+            describeStream(facts, &report)
+            try inspector.describe(facts, replay, in: &report)
         } else {
             report.position = facts.written
             report.slotDigest = facts.slotDigest
@@ -224,7 +228,7 @@ final class StatusQuery {
         replayWatch.look(at: postmaster, lsns: [facts.received, facts.replayed])?.isRereadingWAL == true
     }
 
-    private func describeStandby(_ facts: ServerStatusRow, _ report: inout PostgresReport) throws {
+    private func describeStream(_ facts: ServerStatusRow, _ report: inout PostgresReport) {
         report.replayed = facts.replayed
         report.streaming = facts.stream != nil
         if let stream = facts.stream {
@@ -234,72 +238,19 @@ final class StatusQuery {
             let isAsSet = tls.matchesCurrentSettings(by: stream.conninfo)
             report.streamingName = isAsSet ? ServerStatusRow.applicationName(stream.conninfo) : nil
         }
-        guard let end = [facts.received, facts.replayed].compactMap({ $0 }).max() else { return }
-        let wal = WALDirectory(instance.dataDirectory)
-        let timeline = try wal.timeline(
-            atEnd: end, segmentBytes: facts.segmentBytes, knownToBe: facts.recoveryTimeline,
-            histories: report.gate == .open ? histories(wal) : nil)
-        let position = WALPosition(timeline: timeline, lsn: end)
-        report.position = position
-        // `finalWALPosition` is the final end of the WAL. If the standby has received nothing since it
-        // started, pg_wal may hold WAL beyond `end`, unless the startup process is already waiting for more
-        // WAL.
-        guard report.gate == .closed else { return }
-        guard facts.received != nil || report.hasReplayedAll else {
-            report.endInFiles = endInFiles(on: timeline, segmentBytes: facts.segmentBytes, atLeast: end)
-            return
-        }
-        report.finalWALPosition = position
-        report.forks = wal.history(timeline)?.forks(leadingTo: timeline).suffix(TimelineFork.mostRecorded)
-        guard report.hasReplayedAll, let whole = facts.replayed else { return }
-        let lastWhole = WALPosition(timeline: timeline, lsn: whole)
-        report.begunRecordEnd =
-            PartialWALRecord(at: lastWhole, in: wal, segmentBytes: facts.segmentBytes)?.end
-    }
-
-    /// Reads the end of the WAL from the files in pg_wal. Returns nil if the end can't be determined.
-    ///
-    /// - Parameter least: The replay LSN, which is a lower bound for the result. After a WAL switch, it lies
-    ///   beyond the end of the last record.
-    private func endInFiles(on timeline: Timeline, segmentBytes: UInt64, atLeast least: LSN) -> WALPosition? {
-        let wal = WALDirectory(instance.dataDirectory)
-        do {
-            let end = try WALEndFinder(wal: wal, timeline: timeline, segmentBytes: segmentBytes).read()
-            return end.map { WALPosition(timeline: timeline, lsn: max($0.lsn, least)) }
-        } catch {
-            filesWarning.log("the end of the WAL can't be read from pg_wal", [("error", "\(error)")])
-            return nil
-        }
-    }
-
-    /// Returns the timelines that have a history file in pg_wal. The list is cached until the directory's
-    /// modification time changes. That misses a second change within the same clock tick, so this method must
-    /// not be used to determine the final end of the WAL.
-    private func histories(_ wal: WALDirectory) throws -> [Timeline] {
-        let stamp = Files.stamp(wal.path)
-        if let listed, listed.stamp == stamp { return listed.timelines }
-        let timelines = try wal.historyTimelines()
-        listed = stamp.map { ($0, timelines) }
-        return timelines
-    }
-
-    /// The state of WAL replay on a standby.
-    private enum ReplayState {
-        /// All available WAL has been replayed.
-        case exhausted
-        /// Replay is blocked by a conflict with a session, for example over a lock or a snapshot.
-        case heldUp
-        case underWay
     }
 
     /// Derives the replay state from the startup process's wait event.
-    private func replay(_ session: Connection, _ deadline: Deadline) throws -> ReplayState {
+    private func replay(_ session: Connection, _ deadline: Deadline) throws -> StandbyWALInspector.ReplayState
+    {
         let question =
             "select wait_event, wait_event_type = 'Lock' from pg_stat_activity where backend_type = 'startup'"
         let wait = try session.query(repeated: question, until: deadline).first
         if wait?[1] == "t" { return .heldUp }
         guard let event = wait?[0].flatMap(WaitEvent.init) else { return .underWay }
-        if WaitEvent.endOfWAL.contains(event) { return .exhausted }
+        if WaitEvent.endOfWAL.contains(event) {
+            return event == .recoveryWalStream ? .awaitingStream : .retrying
+        }
         return WaitEvent.replayConflicts.contains(event) ? .heldUp : .underWay
     }
 
@@ -400,20 +351,21 @@ final class StatusQuery {
         if report.gate == .closed, !report.isStopping { describeRecovery(at: segment, &report) }
         guard roleOnDisk == .standby else { return report }
         report.replaySegment = segment
-        if report.gate == .closed, let end = UnconnectableStandby(instance: instance).end {
-            report.state = .standby
-            (report.finalWALPosition, report.position, report.replayed) = (end, end, end.lsn)
-            (report.hasReplayedAll, report.endInFiles) = (true, nil)
-        } else {
-            report.awaitsLog = replayWatch.look(at: postmaster)?.seemsFinal == true
+        do {
+            if report.gate == .closed, try UnconnectableStandby(instance: instance).describe(in: &report) {
+                return report
+            }
+        } catch {
+            report.error = "\(error)"
         }
+        report.awaitsLog = replayWatch.look(at: postmaster)?.seemsFinal == true
         return report
     }
 
     private func describeRecovery(at segment: String?, _ report: inout PostgresReport) {
         guard let control = try? controlData() else { return }
         let size = control.segmentBytes
-        let end = endInFiles(on: control.timeline, segmentBytes: size, atLeast: control.position.lsn)
+        let end = inspector.endInFiles(on: control.timeline, size, atLeast: control.position.lsn)
         if roleOnDisk == .standby { report.endInFiles = end }
         guard let end,
             let number = segment.flatMap({ WALNames.segment("00000000" + $0, segmentBytes: size) })?.number
@@ -455,15 +407,17 @@ final class StatusQuery {
         }
         var report = PostgresReport(state: .stopped, takenAt: Self.now)
         report.foundingMarker = bootstrapMarker
-        report.isTorn = Files.exists(instance.tornMarker)
         do {
+            report.isTorn = try Files.isPresent(instance.tornMarker)
             try checkOnce()
             let control = try controlData()
             (report.systemIdentifier, report.properties) = (control.systemIdentifier, control.properties)
             report.finalWALPosition = try control.end(of: instance.dataDirectory)
             report.position = report.finalWALPosition ?? control.position
             report.replayed = report.position?.lsn
-            if Files.exists(instance.adoptedMarker) {
+            report.walOrigin = try WALDirectory(instance.dataDirectory).origin(
+                segmentBytes: control.segmentBytes)
+            if try Files.isPresent(instance.adoptedMarker) {
                 report.adoptedHistory = try WALDirectory(instance.dataDirectory).forks(after: control)
             }
         } catch {

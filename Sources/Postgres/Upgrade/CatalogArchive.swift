@@ -183,7 +183,7 @@ struct CatalogArchive {
                 )
             }
             let old = "\(place.old)/\(words[1])"
-            if words[3] == "optional", !Files.exists(old) { continue }
+            if words[3] == "optional", try !Files.isPresent(old) { continue }
             try Files.link(old, to: "\(place.new)/\(words[2])")
         }
     }

@@ -70,7 +70,8 @@ struct PrimaryUpgradeSteps {
         try files.keep(warnings: try output.keep(in: notes))
         // The file is missing if an agent of an earlier Matriarch release prepared this upgrade.
         let watched =
-            Files.exists(watchedIndexesFile) ? try Files.readText(watchedIndexesFile, limit: 1 << 30) : ""
+            try Files.isPresent(watchedIndexesFile)
+            ? try Files.readText(watchedIndexesFile, limit: 1 << 30) : ""
         let indexes = Set(watched.split(separator: "\n").map(String.init))
         try notes.leaveToOperator(output.unwatchedWarnings(watchedIndexes: indexes))
     }
@@ -103,7 +104,9 @@ struct PrimaryUpgradeSteps {
         try context.requireStopped(doing)
         // A clean shutdown completes the last WAL segment and runs the archiver once more. So a file that is
         // still marked `.ready` could not be archived, and the upgrade would lose that WAL.
-        if Files.exists(files.archiveMarker), let name = try ArchiveStatusFiles(context.wal).ready().first {
+        if try Files.isPresent(files.archiveMarker),
+            let name = try ArchiveStatusFiles(context.wal).ready().first
+        {
             throw PostgresError.refused(
                 "the WAL starting at \(name) is not archived", "fix WAL archiving, then run the upgrade again"
             )
@@ -129,7 +132,7 @@ struct PrimaryUpgradeSteps {
         try files.place.endProcesses()
         try ScratchDirectory.endServer(in: instance.dataDirectory)
         let control = instance.data("global/pg_control")
-        if !Files.exists(control) { try Files.renameDurably(control + ".old", to: control) }
+        if try !Files.isPresent(control) { try Files.renameDurably(control + ".old", to: control) }
         record.stage.system = nil
         try files.advance(&record, to: .begun)
     }

@@ -33,7 +33,7 @@ struct UpgradeFiles {
 
     /// Reads the upgrade's progress from the file `stage`; returns nil if that file does not exist.
     func record() throws -> ProgressRecord? {
-        guard Files.exists(recordFile) else { return nil }
+        guard try Files.isPresent(recordFile) else { return nil }
         let lines = try Files.readText(recordFile).split(separator: "\n").map(String.init)
         guard lines.count == 6, let major = Int(lines[1]),
             let step = UpgradeFileState.Step(rawValue: lines[2]),
@@ -46,7 +46,7 @@ struct UpgradeFiles {
                     + "directory in place. Otherwise rename it, then run `matriarch reinit`")
         }
         var stage = UpgradeFileState(id: lines[0], major: major, step: step, system: UInt64(lines[3]))
-        if step == .converted, Files.exists(warningsFile) {
+        if step == .converted, try Files.isPresent(warningsFile) {
             stage.warnings = try Files.readText(warningsFile).split(separator: "\n").map(String.init)
         }
         return ProgressRecord(stage: stage, formerSystem: former, programs: lines[5])
@@ -151,7 +151,7 @@ struct UpgradeFiles {
     /// Returns the names of the entries in the upgrade directory, except for the file `stage` and its
     /// temporary file.
     private func otherNames() throws -> [String] {
-        guard Files.exists(place.directory) else { return [] }
+        guard try Files.isPresent(place.directory) else { return [] }
         return try Files.list(place.directory).filter { !$0.contains("stage") }
     }
 

@@ -88,7 +88,7 @@ struct UpgradeStep {
         try UnconnectableStandby(instance: instance).forget()
         let previous = PreviousDataDirectory(instance: instance)
         try previous.finishMovingDataAside()
-        if !Files.exists(instance.previousDirectory) { try previous.moveDataAside() }
+        if try !Files.isPresent(instance.previousDirectory) { try previous.moveDataAside() }
         try Files.removeDurably(instance.data("global/pg_control.old"))
         try PostgresFiles.move(from: files.newData, to: instance.dataDirectory)
         try instance.changeVersion(to: record.stage.major, programs: record.programs)

@@ -30,7 +30,9 @@ struct DivergedWAL {
             return (note, false)
         }
         let target = "\(directory)/\(Self.name(divergence))"
-        if Files.exists(target) { return ("the diverged WAL has already been saved in \(target)", true) }
+        if try Files.isPresent(target) {
+            return ("the diverged WAL has already been saved in \(target)", true)
+        }
         if changesNoData(divergence, in: names) {
             return (
                 "the diverged WAL of \(member) contained no data changes, so that WAL was not saved", true

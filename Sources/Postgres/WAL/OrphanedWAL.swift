@@ -22,12 +22,12 @@ struct OrphanedWAL {
     ///
     /// - Returns: a message that tells the operator what was done, or nil if there is no orphaned WAL.
     func setAside() throws -> String? {
-        let users = users(below: Files.directory(of: instance.dataDirectory), depth: Self.searchDepth)
+        let users = try users(below: Files.directory(of: instance.dataDirectory), depth: Self.searchDepth)
         // If the staging directory exists and no data directory links to the WAL, the files are only copies
         // from an interrupted clone or WAL move. They need not be kept.
-        let isLeftover = users.isEmpty && Files.exists("\(path)/\(WALStorage.stagingName)")
-        guard try Files.exists(partial) || !isLeftover && WALStorage.holdsWAL(path) else { return nil }
-        let kept = Files.unusedName("\(path)/\(Self.keptName)")
+        let isLeftover = try users.isEmpty && Files.isPresent("\(path)/\(WALStorage.stagingName)")
+        guard try Files.isPresent(partial) || !isLeftover && WALStorage.holdsWAL(path) else { return nil }
+        let kept = try Files.unusedName("\(path)/\(Self.keptName)")
         try PostgresFiles.move("pg_wal", from: path, to: partial)
         for user in users { try Files.replaceLink(user + "/pg_wal", to: kept) }
         try Files.renameDurably(partial, to: kept)
@@ -42,13 +42,14 @@ struct OrphanedWAL {
 
     /// Returns the data directories below `directory` whose `pg_wal` is a link to the orphaned WAL.
     /// Directories that the agent's user can't read are skipped.
-    private func users(below directory: String, depth: Int) -> [String] {
+    private func users(below directory: String, depth: Int) throws -> [String] {
         if Files.exists(directory + "/PG_VERSION") {
             let link = directory + "/pg_wal"
-            return Files.target(of: link) != nil && Files.isSame(link, path) ? [directory] : []
+            return try Files.targetIfLink(link) != nil && Files.leadToSameFile(link, path) ? [directory] : []
         }
         guard depth > 0 else { return [] }
-        return ((try? Files.list(directory)) ?? []).map { "\(directory)/\($0)" }
-            .filter { Files.kind(of: $0) == S_IFDIR }.flatMap { users(below: $0, depth: depth - 1) }
+        // Neighbouring directories may belong to other users. The WAL is kept even if its owner is not found.
+        return try ((try? Files.list(directory)) ?? []).map { "\(directory)/\($0)" }
+            .filter { Files.kind(of: $0) == S_IFDIR }.flatMap { try users(below: $0, depth: depth - 1) }
     }
 }

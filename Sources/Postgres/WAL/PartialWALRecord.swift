@@ -22,7 +22,7 @@ struct PartialWALRecord {
     /// at that position.
     ///
     /// - Parameter end: the position where the last complete record ends.
-    init?(at end: WALPosition, in wal: WALDirectory, segmentBytes: UInt64) {
+    init?(at end: WALPosition, in wal: WALDirectory, segmentBytes: UInt64) throws(SystemError) {
         let pages = WALPageLayout(segmentBytes: segmentBytes)
         let start = pages.start(ofRecordAfter: end.lsn)
         func file(_ lsn: LSN, on timeline: Timeline) -> String {
@@ -30,7 +30,9 @@ struct PartialWALRecord {
         }
         path = file(start, on: end.timeline)
         offset = start.bytes % segmentBytes
-        guard let length = Self.number(path, at: offset, bytes: 4), length >= Self.shortestRecord else {
+        guard let length = try WALDirectory.number(in: path, at: offset, bytes: 4),
+            length >= Self.shortestRecord
+        else {
             return nil
         }
         // A recycled segment still holds old records. A current record is recognized by its pointer to the
@@ -40,13 +42,15 @@ struct PartialWALRecord {
             self.end = pages.end(ofRecordAt: start, length: Self.shortestRecord)
             return
         }
-        guard let previous = Self.number(path, at: offset + 8, bytes: 8).map({ LSN($0) }), previous < end.lsn
+        guard let previous = try WALDirectory.number(in: path, at: offset + 8, bytes: 8).map({ LSN($0) }),
+            previous < end.lsn
         else { return nil }
         // At the start of a timeline, the previous record may be in the segment file of an ancestor timeline.
-        let before = stride(from: Int(end.timeline), to: 0, by: -1).lazy.compactMap { timeline in
-            let holder = file(previous, on: Timeline(timeline))
-            return Self.number(holder, at: previous.bytes % segmentBytes, bytes: 4)
-        }.first
+        var before: UInt64?
+        for timeline in (1...end.timeline).reversed() where before == nil {
+            before = try WALDirectory.number(
+                in: file(previous, on: timeline), at: previous.bytes % segmentBytes, bytes: 4)
+        }
         guard let before else { return nil }
         // If the previous record is a WAL switch, this record begins in the next segment, and not directly
         // after the previous record.
@@ -60,12 +64,5 @@ struct PartialWALRecord {
     /// Sets the record's length to zero, so that the WAL ends before this record. Postgres must be stopped.
     func cut() throws(SystemError) {
         try Files.overwrite(path, at: offset, with: [0, 0, 0, 0])
-    }
-
-    private static func number(_ path: String, at offset: UInt64, bytes: Int) -> UInt64? {
-        guard let read = try? Files.read(path, at: offset, count: bytes), read.count == bytes else {
-            return nil
-        }
-        return UInt64(littleEndianBytes: read)
     }
 }

@@ -24,7 +24,7 @@ struct TimelineSegmentRebuilder {
     func supply(by session: Connection, until deadline: Deadline) throws {
         guard let row = try session.query(Self.question, until: deadline).first,
             let own = row[0].flatMap({ Timeline($0) }), let size = row[1].flatMap({ UInt64($0) }),
-            let history = wal.history(own)
+            let history = try wal.history(own)
         else { return }
         for (parent, brief) in zip(history.branches, history.branches.dropFirst()) {
             let number = brief.left.bytes / size
@@ -32,10 +32,13 @@ struct TimelineSegmentRebuilder {
             let holder = history.timeline(of: number, segmentBytes: size, newest: own)
             let name = WALNames.segment(brief.left, timeline: brief.timeline, segmentBytes: size)
             let source = "\(wal.path)/\(WALNames.segment(brief.left, timeline: holder, segmentBytes: size))"
-            guard Files.exists(source), !Files.exists("\(wal.path)/\(name)") else { continue }
+            guard try Files.isPresent(source), try !Files.isPresent("\(wal.path)/\(name)") else { continue }
             // Only the WAL up to the end of the short timeline is copied. The rest of the segment belongs to
             // a later timeline, and must never be replayed as part of the short one.
             let shared = try Files.read(source, at: 0, count: Int(brief.left.bytes % size))
+            guard shared.count == brief.left.bytes % size else {
+                throw PostgresError.refused("rebuilding \(name)", "\(source) is too short")
+            }
             let rest = [UInt8](repeating: 0, count: Int(size) - shared.count)
             // The new file is marked as archived, because the archive needs only the newest timeline's file
             // of each segment.

@@ -2,8 +2,8 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// Removes diverged WAL that a stopped standby has received but not yet replayed, so that a delayed standby
-/// needs no rewind after a failover (docs/internals/rejoin.md: Delayed standbys).
+/// Removes diverged WAL that a stopped standby has received but not yet replayed, so that a delayed or stuck
+/// standby needs no rewind after a failover (docs/internals/rejoin.md: Delayed standbys).
 struct UnreplayedWAL {
     let context: OperationContext
     let control: ControlData
@@ -23,20 +23,19 @@ struct UnreplayedWAL {
         func path(_ number: UInt64) -> String {
             wal.path + "/" + WALNames.segment(LSN(number * size), timeline: fork.timeline, segmentBytes: size)
         }
-        guard PartialWALRecord(at: fork, in: wal, segmentBytes: size) != nil else { return }
+        guard try PartialWALRecord(at: fork, in: wal, segmentBytes: size) != nil else { return }
         let first = fork.lsn.bytes / size
         var last = first
         // The page header of each following segment is checked, because a recycled segment has the name of a
         // later segment but holds only old WAL.
-        while wal.holds(
+        while try wal.holds(
             before: WALPosition(timeline: fork.timeline, lsn: LSN((last + 1) * size + 1)), segmentBytes: size)
         {
             last += 1
         }
         let end = WALPosition(timeline: fork.timeline, lsn: LSN((last + 1) * size))
         let store = DivergedWAL(instance: context.instance, segmentBytes: size)
-        context.note(
-            try store.save(WALDivergence(fork: fork, end: end), of: MemberID("this delayed standby")).note)
+        context.note(try store.save(WALDivergence(fork: fork, end: end), of: MemberID("this standby")).note)
         // The segment that contains the fork is changed last, so that after an interruption the next call
         // still finds WAL beyond the fork and finishes the removal.
         for number in (first...last).dropFirst().reversed() { try Files.removeDurably(path(number)) }

@@ -1,3 +1,4 @@
+internal import Glibc
 package import Platform
 package import Supervision
 
@@ -64,6 +65,13 @@ package struct TimelineHistory: Hashable {
         }
     }
 
+    /// Returns whether every line of `text` is a comment, blank, or names an ancestor, and there is such a
+    /// line.
+    static func isIntact(_ text: String) -> Bool {
+        let lines = text.split(whereSeparator: \.isNewline).filter { !$0.allSatisfy(\.isWhitespace) }
+        return !lines.isEmpty && lines.count { !$0.hasPrefix("#") } == Self(parsing: text).branches.count
+    }
+
     /// The LSN at which the timeline of this history file begins, or nil if the history has no ancestors.
     package var start: LSN? { branches.last?.left }
 
@@ -104,7 +112,7 @@ package struct WALDirectory {
     func forks(after control: ControlData) throws -> [TimelineFork] {
         let later = control.wasRecovering ? try historyTimelines().filter { $0 > control.timeline } : []
         let own = try later.last(where: hasSegment) ?? control.timeline
-        return history(own)?.forks(leadingTo: own) ?? []
+        return try history(own)?.forks(leadingTo: own) ?? []
     }
 
     /// The content of a placeholder history file. Such a file makes Postgres skip its timeline number at a
@@ -115,10 +123,25 @@ package struct WALDirectory {
         try Files.list(path).compactMap(WALNames.timeline(ofHistory:)).sorted()
     }
 
-    /// Returns the parsed history file of `timeline`, or nil if the file is missing or unreadable.
-    package func history(_ timeline: Timeline) -> TimelineHistory? {
-        guard let text = try? Files.readText("\(path)/\(WALNames.history(timeline))") else { return nil }
+    /// Returns the parsed history file of `timeline`, or nil if there is no such file.
+    package func history(_ timeline: Timeline) throws(SystemError) -> TimelineHistory? {
+        let file = "\(path)/\(WALNames.history(timeline))"
+        guard let text = try Files.readTextIfPresent(file) else { return nil }
+        guard TimelineHistory.isIntact(text) else {
+            throw SystemError(
+                call: "read", code: EBADMSG, detail: "\(file): this timeline history file is damaged")
+        }
         return TimelineHistory(parsing: text)
+    }
+
+    /// Returns the latest timeline switches that lead to `timeline`, or nil if it has no history file.
+    func recentForks(leadingTo timeline: Timeline) throws -> [TimelineFork]? {
+        try history(timeline)?.forks(leadingTo: timeline).suffix(TimelineFork.mostRecorded)
+    }
+
+    /// Returns the later timelines that have a history file, other than a placeholder.
+    func timelines(after timeline: Timeline) throws -> [Timeline] {
+        try historyTimelines().filter { try $0 > timeline && history($0)?.start != nil }
     }
 
     /// Returns the timeline of the local WAL that ends at the LSN `end`. This is the newest timeline that has
@@ -135,20 +158,34 @@ package struct WALDirectory {
         let last = LSN(end.bytes == 0 ? 0 : end.bytes - 1)
         let candidates = if let histories { histories } else { try historyTimelines() }
         for candidate in candidates.reversed() where candidate > least {
-            guard let start = history(candidate)?.start, end >= start else { continue }
+            guard let start = try history(candidate)?.start, end >= start else { continue }
             let name = WALNames.segment(last, timeline: candidate, segmentBytes: segmentBytes)
-            if Files.exists("\(path)/\(name)") { return candidate }
+            if try Files.isPresent("\(path)/\(name)") { return candidate }
         }
         return least
     }
 
-    func removeHistories(where isUnwanted: (Timeline) -> Bool) throws(SystemError) -> [Timeline] {
+    /// The suffix of a history file that Postgres must not see. The file is kept, because WAL of its timeline
+    /// can't be replayed without it.
+    static let setAsideSuffix = ".set-aside"
+
+    /// Hides the history files of the unwanted timelines from Postgres, and returns those timelines.
+    /// Placeholders are removed. The newest file goes first, so that an interruption leaves no gap.
+    func setHistoriesAside(where isUnwanted: (Timeline) throws -> Bool) throws -> [Timeline] {
         let unwanted = try historyTimelines().filter(isUnwanted)
-        for timeline in unwanted { try Files.removeDurably("\(path)/\(WALNames.history(timeline))") }
+        for timeline in unwanted.reversed() {
+            let file = "\(path)/\(WALNames.history(timeline))"
+            let (text, aside) = (try Files.readText(file), file + Self.setAsideSuffix)
+            if try text == Self.placeholder || text == Files.readTextIfPresent(aside) {
+                try Files.removeDurably(file)
+            } else {
+                try Files.renameDurably(file, to: try Files.unusedName(aside))
+            }
+        }
         return unwanted
     }
 
-    /// Removes the history files that would make a starting standby follow the wrong timeline. Postgres
+    /// Sets the history files aside that would make a starting standby follow the wrong timeline. Postgres
     /// follows the newest timeline whose history file it finds.
     ///
     /// A standby keeps every timeline of which it has WAL, unless that timeline is `abandoned`. Postgres
@@ -158,11 +195,11 @@ package struct WALDirectory {
     /// - Parameter limit: the newest timeline of the cluster's history, or nil while that is unknown.
     /// - Parameter history: all timelines of the cluster's history, or nil while they are unknown.
     /// - Parameter abandoned: the timelines that the cluster is known to have given up.
-    /// - Returns: the timelines whose history files were removed or replaced with placeholders.
+    /// - Returns: the timelines whose history files were set aside.
     package func sanitize(
         for control: ControlData, limit: Timeline?, history known: [Timeline]? = nil,
         abandoned: [Timeline] = []
-    ) throws(SystemError) -> [Timeline] {
+    ) throws -> [Timeline] {
         let own = control.timeline
         let received = Set(try Files.list(path).compactMap(WALNames.timeline(ofSegment:)))
             .subtracting(abandoned)
@@ -172,10 +209,11 @@ package struct WALDirectory {
         // A former primary keeps no newer history file. It must first replay its own WAL to the end, so that
         // the agent detects any WAL that has diverged from the cluster's history.
         let newest =
-            control.wasRecovering ? newestFollowableTimeline(from: control, among: allowed) ?? own : own
-        let kept = known.map { $0 + [newest] + (history(newest)?.branches.map(\.timeline) ?? []) }
-        let strangers = try removeHistories { timeline in
-            timeline > newest
+            control.wasRecovering ? try newestFollowableTimeline(from: control, among: allowed) ?? own : own
+        let ancestors = try history(newest)?.branches.map(\.timeline) ?? []
+        let kept = known.map { $0 + [newest] + ancestors }
+        let strangers = try setHistoriesAside { timeline in
+            try timeline > newest
                 || (timeline > own && kept?.contains(timeline) == false && history(timeline)?.start != nil)
         }
         // Postgres stops searching at the first missing history file. So each removed file below `newest` is
@@ -189,18 +227,18 @@ package struct WALDirectory {
     /// Returns the newest timeline in `candidates` that the local data can follow. Its history must leave the
     /// local timeline at or after the position in `control`, and must pass `holdsParent` at every timeline
     /// switch.
-    private func newestFollowableTimeline(from control: ControlData, among candidates: [Timeline])
+    private func newestFollowableTimeline(from control: ControlData, among candidates: [Timeline]) throws
         -> Timeline?
     {
         // The results are cached, because the candidates share timeline switches, and checking one switch may
         // read two whole segments.
         var verdicts: [TimelineFork: Bool] = [:]
-        return candidates.last { candidate in
-            guard let history = history(candidate), let left = history.left(control.timeline),
+        return try candidates.last { candidate in
+            guard let history = try history(candidate), let left = history.left(control.timeline),
                 left >= control.position.lsn
             else { return false }
-            return history.forks(leadingTo: candidate).allSatisfy { fork in
-                let verdict = verdicts[fork] ?? holdsParent(at: fork, segmentBytes: control.segmentBytes)
+            return try history.forks(leadingTo: candidate).allSatisfy { fork in
+                let verdict = try verdicts[fork] ?? holdsParent(at: fork, segmentBytes: control.segmentBytes)
                 verdicts[fork] = verdict
                 return verdict
             }
@@ -214,45 +252,40 @@ package struct WALDirectory {
     /// the timeline begins later. If streaming stops early and Postgres restarts, Postgres reads the
     /// incomplete newer file and misses WAL that the older file holds. It then either refuses to start, or
     /// ends its WAL before commits that it has acknowledged.
-    private func holdsParent(at fork: TimelineFork, segmentBytes: UInt64) -> Bool {
+    private func holdsParent(at fork: TimelineFork, segmentBytes: UInt64) throws -> Bool {
         func file(_ timeline: Timeline) -> String {
             path + "/" + WALNames.segment(fork.lsn, timeline: timeline, segmentBytes: segmentBytes)
         }
-        guard Files.exists(file(fork.parent)), Files.exists(file(fork.child)) else { return true }
-        func agree(upTo end: LSN) -> Bool {
-            Self.agree(file(fork.parent), file(fork.child), upTo: end.bytes % segmentBytes)
+        guard try Files.isPresent(file(fork.parent)), try Files.isPresent(file(fork.child)) else {
+            return true
         }
-        if agree(upTo: fork.lsn) { return true }
+        func agree(upTo end: LSN) throws -> Bool {
+            try Self.agree(file(fork.parent), file(fork.child), upTo: end.bytes % segmentBytes)
+        }
+        if try agree(upTo: fork.lsn) { return true }
         // The parent's file is the incomplete one if the new segment was fetched whole from a repository.
         let parent = WALEndFinder(wal: self, timeline: fork.parent, segmentBytes: segmentBytes)
-        do {
-            guard let end = try parent.read(inSegment: fork.lsn.bytes / segmentBytes) else { return true }
-            return end < fork.lsn && agree(upTo: end)
-        } catch {
-            Log.warning("a WAL segment of timeline \(fork.parent) can't be read", [("error", "\(error)")])
-            return false
-        }
+        guard let end = try parent.read(inSegment: fork.lsn.bytes / segmentBytes) else { return true }
+        return try end < fork.lsn && agree(upTo: end)
     }
 
-    private static func agree(_ one: String, _ other: String, upTo end: UInt64) -> Bool {
+    private static func agree(_ one: String, _ other: String, upTo end: UInt64) throws -> Bool {
         let chunk: UInt64 = 1 << 20
-        return stride(from: 0, to: end, by: UInt64.Stride(chunk)).allSatisfy { offset in
+        return try stride(from: 0, to: end, by: UInt64.Stride(chunk)).allSatisfy { offset in
             let count = Int(min(chunk, end - offset))
-            guard let left = try? Files.read(one, at: offset, count: count),
-                let right = try? Files.read(other, at: offset, count: count)
-            else { return false }
-            return left.count == count && left == right
+            let left = try Files.read(one, at: offset, count: count)
+            return try left.count == count && left == Files.read(other, at: offset, count: count)
         }
     }
 
     /// Makes Postgres choose exactly `timeline` at its next promotion. Postgres takes the first number after
     /// `current` that has no history file. So this method writes a placeholder file for each missing number
-    /// in between, and removes the files from `timeline` on.
-    func reserve(_ timeline: Timeline, from current: Timeline) throws(SystemError) {
-        _ = try removeHistories { $0 >= timeline }
+    /// in between, and sets the files from `timeline` on aside.
+    func reserve(_ timeline: Timeline, from current: Timeline) throws {
+        _ = try setHistoriesAside { $0 >= timeline }
         guard current < timeline else { return }
-        let missing = (current + 1..<timeline).map { "\(path)/\(WALNames.history($0))" }.filter {
-            !Files.exists($0)
+        let missing = try (current + 1..<timeline).map { "\(path)/\(WALNames.history($0))" }.filter {
+            try !Files.isPresent($0)
         }
         guard let first = missing.first else { return }
         try Files.replaceDurably(first, Array(Self.placeholder.utf8))

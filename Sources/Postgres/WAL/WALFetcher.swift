@@ -128,7 +128,7 @@ struct WALFetcher {
     /// of a recycled segment.
     func holds(_ name: String) throws -> Bool {
         let path = "\(wal.path)/\(name)"
-        return try Files.exists(path) && begins(name, Files.read(path, at: 0, count: Self.headerBytes))
+        return try Files.isPresent(path) && begins(name, Files.read(path, at: 0, count: Self.headerBytes))
     }
 
     /// Whether `bytes` begins with the page header of the segment `name`. The header must have the expected

@@ -25,7 +25,8 @@ package struct WALReceiverGate {
 
     package var environment: [String: String] { ["PGSERVICEFILE": serviceFile] }
 
-    var hasService: Bool { Files.exists(serviceFile) }
+    /// Whether the service file is certain to be gone.
+    var isShut: Bool { Files.isMissing(serviceFile) }
 
     /// Removes the service file, so that no new walreceiver can connect. To stop replication completely, the
     /// caller must also terminate a connected walreceiver and call `closeSettings`.
@@ -34,7 +35,7 @@ package struct WALReceiverGate {
     /// Empties `primary_conninfo` and `primary_slot_name`, so that Postgres stops trying to connect after its
     /// next reload.
     func closeSettings() throws(SystemError) {
-        guard Files.isDirectory(instance.dataDirectory) else { return }
+        guard try Files.isPresent(instance.dataDirectory) else { return }
         try write(conninfo: "", slot: "")
     }
 
@@ -211,7 +212,7 @@ package struct WALReceiverGate {
     }
 
     private func set(_ key: String, to value: String?) throws -> Bool {
-        guard Files.exists(settingsFile) else { return false }
+        guard try Files.isPresent(settingsFile) else { return false }
         let lines = try Files.readText(settingsFile).split(separator: "\n").filter { !$0.hasPrefix(" ") }.map(
             String.init)
         let wanted = lines.filter { !$0.hasPrefix(key) } + (value.map { ["\(key) = \($0)"] } ?? [])

@@ -26,15 +26,26 @@ struct WALStorage {
     /// The current location of the WAL if `pg_wal` is a symbolic link or a mount point. It is nil if `pg_wal`
     /// is an ordinary directory.
     var present: String? {
-        guard let target = Files.target(of: link) else { return Files.isMountPoint(link) ? link : nil }
-        return instance.absolute(target)
+        get throws(SystemError) {
+            guard let target = try Files.targetIfLink(link) else {
+                return Files.isMountPoint(link) ? link : nil
+            }
+            return instance.absolute(target)
+        }
     }
 
     /// The directory in which a clone must put its WAL, or nil if the WAL belongs inside the data directory.
-    var wanted: String? { instance.walDirectory ?? present }
+    var wanted: String? {
+        get throws(SystemError) { if let path = instance.walDirectory { path } else { try present } }
+    }
 
     /// Whether `wal_directory` is set but `pg_wal` does not point to it yet.
-    var isMoveDue: Bool { instance.walDirectory.map { !Files.isSame(link, $0) } ?? false }
+    var isMoveDue: Bool {
+        get throws(SystemError) {
+            guard let path = instance.walDirectory else { return false }
+            return try !Files.leadToSameFile(link, path)
+        }
+    }
 
     /// Checks that the configured `wal_directory`, if there is one, can be used.
     ///
@@ -60,7 +71,7 @@ struct WALStorage {
         if Files.exists(path + "/PG_VERSION") || Files.isSame(path, instance.dataDirectory) {
             throw refusal("is a data directory", "choose a separate directory")
         }
-        guard isMoveDue, !isAdopted(path) else { return }
+        guard try isMoveDue, try !isAdopted(path) else { return }
         if Files.isMountPoint(link) {
             throw refusal(
                 "can't be used, because \(link) is a mount point and can't be replaced by a "
@@ -69,8 +80,8 @@ struct WALStorage {
         // Existing WAL in `wal_directory` may be replaced only if it belongs to this node's data directory,
         // and that data is gone or has WAL elsewhere. Otherwise it may be the only copy of WAL that is
         // needed.
-        let isOurs = (try? Files.readText("\(path)/\(Self.ownerName)")) == instance.dataDirectory + "\n"
-        let isDataGone = DataDirectory.isAbsent(instance) || Files.exists(instance.tornMarker)
+        let isOurs = try Files.readTextIfPresent("\(path)/\(Self.ownerName)") == instance.dataDirectory + "\n"
+        let isDataGone = try DataDirectory.isAbsent(instance) || Files.isPresent(instance.tornMarker)
         if try Self.holdsWAL(path), try !(isOurs && (isDataGone || Self.holdsWAL(link))) {
             throw refusal(
                 "already holds WAL, but \(link) is not a link to it",
@@ -82,8 +93,8 @@ struct WALStorage {
 
     /// Whether `path` holds the WAL of an adopted data directory, which is existing data that is waiting to
     /// be used for the bootstrap of a cluster.
-    private func isAdopted(_ path: String) -> Bool {
-        Files.isSame(instance.adoptedDirectory + "/pg_wal", path)
+    private func isAdopted(_ path: String) throws -> Bool {
+        try Files.leadToSameFile(instance.adoptedDirectory + "/pg_wal", path)
     }
 
     static func holdsWAL(_ directory: String) throws -> Bool {
@@ -98,13 +109,15 @@ struct WALStorage {
     /// - Returns: a message that tells the operator where that WAL was moved, or nil if none was moved.
     func claim() throws -> String? {
         try check()
-        guard let path = wanted else { return nil }
-        let mode = (try? Files.mode(of: instance.dataDirectory)) ?? 0o700
+        guard let path = try wanted else { return nil }
+        let mode =
+            try Files.ifPresent { () throws(SystemError) in try Files.mode(of: instance.dataDirectory) }
+            ?? 0o700
         try Files.makeDirectories(path, mode: mode)
         guard instance.walDirectory != nil else { return nil }
         var message: String?
-        if isMoveDue {
-            if isAdopted(path) {
+        if try isMoveDue {
+            if try isAdopted(path) {
                 throw PostgresError.refused(
                     "\(path) is in use. It holds the WAL of \(instance.adoptedDirectory), the existing "
                         + "data that was to be adopted at bootstrap",
@@ -129,15 +142,16 @@ struct WALStorage {
         try removeOld()
         guard let path = instance.walDirectory else { return nil }
         let staging = "\(path)/\(Self.stagingName)"
+        let isDue = try isMoveDue
         let kept: String?
         do {
             kept = try claim()
-            if isMoveDue { try copy(to: path, markedBy: staging) }
+            if isDue { try copy(to: path, markedBy: staging) }
         } catch {
-            return isMoveDue ? "the WAL was not moved to wal_directory: \(error)" : "\(error)"
+            return isDue ? "the WAL was not moved to wal_directory: \(error)" : "\(error)"
         }
-        let message = isMoveDue ? "the WAL was moved to \(path)" + (kept.map { "; " + $0 } ?? "") : nil
-        try switchLink()
+        let message = isDue ? "the WAL was moved to \(path)" + (kept.map { "; " + $0 } ?? "") : nil
+        if isDue { try switchLink() }
         try Files.removeTree(staging)
         return message
     }
@@ -157,10 +171,10 @@ struct WALStorage {
 
     /// Makes `pg_wal` a link to `wal_directory`, and removes the WAL at the previous location.
     func switchLink() throws {
-        guard let path = instance.walDirectory, isMoveDue else { return }
+        guard let path = instance.walDirectory, try isMoveDue else { return }
         try removeOld()
         try Files.replaceLink(newLink, to: path)
-        if Files.exists(link) { try Files.move(link, to: oldLink) }
+        if try Files.isPresent(link) { try Files.move(link, to: oldLink) }
         try Files.renameDurably(newLink, to: link)
         try removeOld()
     }
@@ -168,22 +182,22 @@ struct WALStorage {
     /// Completes or undoes a `switchLink` that a crash has interrupted. One rename cannot replace a directory
     /// with a link, so the switch takes two renames, and a crash between them leaves no `pg_wal` at all.
     func finishSwitch() throws {
-        guard Files.exists(newLink) else { return }
-        if Files.exists(link) { return try Files.removeDurably(newLink) }
+        guard try Files.isPresent(newLink) else { return }
+        if try Files.isPresent(link) { return try Files.removeDurably(newLink) }
         try Files.renameDurably(newLink, to: link)
     }
 
     private func removeOld() throws {
-        guard Files.exists(oldLink) else { return }
-        if Files.isDirectory(oldLink), !Files.isSame(oldLink, link) {
+        guard try Files.isPresent(oldLink) else { return }
+        if try Files.leadsToDirectory(oldLink), try !Files.leadToSameFile(oldLink, link) {
             try PostgresFiles.remove("pg_wal", in: oldLink)
             for name in [Self.ownerName, StorageProbe.fileName] {
                 try Files.removeDurably("\(oldLink)/\(name)")
             }
         }
-        if Files.target(of: oldLink) != nil { return try Files.removeDurably(oldLink) }
+        if try Files.targetIfLink(oldLink) != nil { return try Files.removeDurably(oldLink) }
         try PostgresFiles.removeIfEmpty(oldLink)
-        if Files.exists(oldLink) {
+        if try Files.isPresent(oldLink) {
             try Files.renameDurably(oldLink, to: Files.unusedName(instance.data("pg_wal.other-files")))
         }
     }

@@ -19,7 +19,9 @@ public indirect enum PostgresOperation: Hashable, Codable, Sendable {
     /// history files newer than the followed timeline are removed. The order ends when the postmaster has
     /// been started.
     case startStandby(ManagedConfiguration)
-    /// Starts Postgres as the primary. The guard process must already hold a lease that allows a primary.
+    /// Starts Postgres as the primary. The guard process must already hold a lease that allows a primary. The
+    /// result is `impossible` if the cluster has standbys, and crash recovery would end early at a damaged
+    /// record.
     case startPrimary(ManagedConfiguration)
     /// Performs a fast shutdown through the guard process, which kills Postgres after `bound`. The order ends
     /// when the guard has confirmed that no Postgres process is left.
@@ -40,6 +42,10 @@ public indirect enum PostgresOperation: Hashable, Codable, Sendable {
     /// Lets the standby stream from the given server, by opening the gate. A standby that streams from
     /// another server switches without a restart.
     case follow(Upstream)
+    /// Restarts a standby whose gate is closed, so that Postgres forgets what it has received and which
+    /// timeline it aims at. The history files after `timeline` are set aside, and so is unreplayed WAL beyond
+    /// `forksToCut`.
+    case rereadWAL(timeline: Timeline, forksToCut: [WALPosition] = [])
     /// Compares the content of the local WAL with the upstream server's WAL, to find out how much of it they
     /// share. The order changes nothing.
     case compareWAL(WALComparisonPlan)
@@ -100,7 +106,7 @@ public struct Upstream: Hashable, Codable, Sendable {
     public var member: MemberID
     public var address: String
     public var port: Int
-    /// The `application_name` of the walreceiver: either `Member.synchronousName` or
+    /// The `application_name` of the walreceiver: either `ClusterDocument.synchronousName(of:)` or
     /// `Member.joiningApplicationName`.
     public var applicationName: String
     public var slot: String
@@ -197,6 +203,8 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     public var memberAddresses: [String]
     /// The names of the members whose certificates are accepted for replication connections, sorted.
     public var memberNames: [String] = []
+    /// On a primary, the `Member.copyName` of each member. A stream of an earlier incarnation is ended.
+    public var copyNames: [String] = []
     /// The member addresses from which Postgres rejects all clients. A proxy at such an address may not yet
     /// connect from the alias addresses that the access rules need to identify a client's network.
     public var unaliasedAddresses: [String] = []
@@ -248,7 +256,8 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
 public struct PostgresOutcome: Hashable, Codable, Sendable {
     public enum Result: Hashable, Codable, Sendable {
         case done
-        case promoted(timeline: Timeline, switchLSN: LSN)
+        /// The promotion has succeeded, with this last line in the history file that Postgres wrote.
+        case promoted(TimelineFork)
         /// The primary's new configuration is in force in every session and every walsender. Every commit
         /// that was acknowledged under an older configuration lies before the given LSN.
         case secured(at: LSN)
@@ -284,6 +293,7 @@ public struct PostgresOutcome: Hashable, Codable, Sendable {
     public var source: SourceClusterStatus?
     /// How the local WAL compares with the upstream server's WAL. It is set only by the order `compareWAL`.
     public var comparison: WALComparison?
+
     /// Whether the order `tendSlots` found that Postgres had removed WAL that was being retained for the
     /// archive.
     public var hasLostHold = false

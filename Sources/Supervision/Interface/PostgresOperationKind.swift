@@ -8,6 +8,7 @@ public enum PostgresOperationKind: String, CaseIterable, Sendable {
     case freeze
     case follow
     case compareWAL = "compare-wal"
+    case rereadWAL = "reread-wal"
     case promote
     case clone
     case rewind
@@ -74,7 +75,7 @@ public enum PostgresOperationKind: String, CaseIterable, Sendable {
     public var lane: ExecutionLane {
         switch self {
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .clone, .rewind,
-            .fetchWAL, .convert, .relink, .install, .undoUpgrade, .drain, .compareWAL:
+            .fetchWAL, .convert, .relink, .install, .undoUpgrade, .drain, .compareWAL, .rereadWAL:
             .foreground
         case .configure, .tendSlots, .fetchSlots: .background
         case .checkpoint, .makeRoom, .surveySource, .prepareClients: .checkpoint
@@ -93,6 +94,7 @@ public enum PostgresOperationKind: String, CaseIterable, Sendable {
         case .stop: "stopping Postgres"
         case .freeze: "stopping replication"
         case .follow: "starting replication"
+        case .rereadWAL: "restarting Postgres to read its WAL again"
         case .compareWAL: "comparing its WAL with that of the upstream server"
         case .promote: "promoting Postgres"
         case .clone: "cloning the data directory"
@@ -129,6 +131,7 @@ extension PostgresOperation {
         case .stop: .stop
         case .freeze: .freeze
         case .follow: .follow
+        case .rereadWAL: .rereadWAL
         case .compareWAL: .compareWAL
         case .promote: .promote
         case .clone: .clone
@@ -157,7 +160,7 @@ extension PostgresOperation {
         case .fetchWAL(let plan): plan.source
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .configure,
             .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .upgrade, .surveySource, .clients,
-            .compareWAL:
+            .compareWAL, .rereadWAL:
             nil
         }
     }

@@ -70,6 +70,16 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     /// Whether a standby that is not streaming still has local WAL to replay. Postgres connects to its
     /// upstream server only after it has replayed that WAL.
     public var hasBacklog = false
+    /// Set if replay can't get past a record, although the standby holds later WAL. While the gate is closed,
+    /// `position` and `finalWALPosition` are then where replay ends.
+    public var unreplayable: UnreplayableWAL?
+    /// The timelines after that of `finalWALPosition` whose history files the standby has, oldest first.
+    /// Postgres aims at the newest of them until its next start, and follows or is promoted on no other
+    /// history.
+    public var timelinesAhead: [Timeline] = []
+    /// The LSN of the oldest record in pg_wal, if that record has no predecessor. initdb and pg_resetwal
+    /// write such a record. It is set only while Postgres is stopped or its `finalWALPosition` is known.
+    public var walOrigin: LSN?
     /// The LSN at which the last record would end, if the WAL ends with an incomplete record; otherwise nil.
     /// The flushed part of that record lies beyond `finalWALPosition`.
     public var begunRecordEnd: LSN?
@@ -151,6 +161,33 @@ public struct PostgresReport: Hashable, Codable, Sendable {
         gate = .closed
         streaming = false
         standbys = []
+    }
+}
+
+extension PostgresReport {
+    /// Whether the end of the WAL is known, but replay has not yet shown that all of it can be read.
+    var hasUncheckedWAL: Bool {
+        guard let end = finalWALPosition, let replayed else { return false }
+        return !hasReplayedAll && replayed < end.lsn
+    }
+}
+
+/// WAL that a standby holds and may have acknowledged, but can't replay, because a record is damaged or
+/// missing.
+public struct UnreplayableWAL: Hashable, Codable, Sendable, CustomStringConvertible {
+    /// The end of the last record that can be replayed.
+    public var start: WALPosition
+    public var end: WALPosition
+    /// Whether the running Postgres has received this WAL. If so, it does not fetch it again before a
+    /// restart.
+    public var wasReceived: Bool
+
+    public init(start: WALPosition, end: WALPosition, wasReceived: Bool) {
+        (self.start, self.end, self.wasReceived) = (start, end, wasReceived)
+    }
+
+    public var description: String {
+        "its WAL reaches \(end), but replay ends at \(start), where a record is damaged or missing"
     }
 }
 

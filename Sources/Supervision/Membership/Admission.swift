@@ -184,7 +184,9 @@ extension Node {
             guard let known = document.member(joining.id), known.instance == joining.instance else {
                 return false
             }
-            return !known.isDescribed(by: joining)
+            // A member that has moved first leaves the synchronous set, as one does that has lost its state.
+            let mustLeave = known.peerAddress != joining.peerAddress && document.countsOn(known.id)
+            return !known.isDescribed(by: joining) && !mustLeave
         }
     }
 }

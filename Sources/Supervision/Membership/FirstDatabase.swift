@@ -67,6 +67,7 @@ extension Rule {
             let timeline = node.postgres.report?.finalWALPosition?.timeline ?? 1
             let past = node.postgres.report?.adoptedHistory ?? []
             document.beginHistory(on: timeline, after: past, by: node.me, node.raft.term)
+            document = document.recordingStart(at: node.postgres.report?.finalWALPosition?.lsn)
             document.primary = PrimaryRecord(member: node.me, epoch: node.raft.term, timeline: timeline)
             document.durability.current = SyncQuorum.SyncSet([node.me])
             return .propose(

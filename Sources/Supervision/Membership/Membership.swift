@@ -56,9 +56,12 @@ extension ClusterDocument {
         }
     }
 
-    /// Returns a copy of the document in which the member's record has the address and ports of `member`.
+    /// Returns a copy of the document in which the member's record has the address and ports of `member`. A
+    /// new address begins a new incarnation, because Postgres may still run and acknowledge commits at the
+    /// old one.
     func moving(_ member: Member) -> ClusterDocument {
         changing(member.id) { known in
+            if known.peerAddress != member.peerAddress { known.incarnation += 1 }
             known.address = member.address
             (known.postgresPort, known.peerPort) = (member.postgresPort, member.peerPort)
         }
@@ -90,6 +93,10 @@ extension ClusterDocument {
                 id: member, instance: old.instance, incarnation: old.incarnation,
                 leftBehind: isLeftBehind ? old : nil))
         if removed.count > RemovedMember.limit { removed.removeFirst() }
+    }
+
+    func hasData(besides member: MemberID) -> Bool {
+        members.contains { $0.id != member && $0.kind == .data }
     }
 
     /// Returns whether `left` is preferred to `right` as leader when both members have the same WAL position.

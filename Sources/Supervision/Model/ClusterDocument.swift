@@ -77,6 +77,10 @@ public struct ClusterDocument: RegisterDocument {
         var suspendsPrimary: Bool?
         /// Whether the proxies terminate TLS. Nil means that the setting `proxy_tls` is `passthrough`.
         var terminatesTLS: Bool?
+        /// It is nil until an agent of release 0.7 has promoted a member.
+        var timelineNaming: TimelineNaming?
+        /// The Raft term of the last promotion of a member whose WAL was reset. It is nil if there was none.
+        var walResetEpoch: Term?
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
     }
@@ -341,6 +345,16 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].suspendsPrimary ?? false }
         set { cell[0].suspendsPrimary = newValue ? true : nil }
     }
+    var timelineNaming: TimelineNaming? {
+        get { cell[0].timelineNaming }
+        set { cell[0].timelineNaming = newValue }
+    }
+
+    var walResetEpoch: Term? {
+        get { cell[0].walResetEpoch }
+        set { cell[0].walResetEpoch = newValue }
+    }
+
     /// The disk usage, in per cent, at which the cluster becomes read-only. It is nil if the limit is off.
     public var diskReadOnlyAt: Int? {
         get { cell[0].diskReadOnlyAt }

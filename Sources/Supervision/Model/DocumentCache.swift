@@ -80,7 +80,9 @@ final class DocumentCache: Sendable {
         asPrimary = document?.configuration(of: me, slots: slots, isPrimary: true)
         asStandby = document?.configuration(of: me, slots: slots, isPrimary: false)
         upstream = mine.flatMap { mine in
-            document?.upstream(for: mine, named: mine.synchronousName, from: document?.relay(for: mine))
+            document.flatMap {
+                $0.upstream(for: mine, named: $0.synchronousName(of: mine), from: $0.relay(for: mine))
+            }
         }
         joiningUpstream = mine.flatMap {
             document?.upstream(for: $0, named: $0.joiningApplicationName, from: nil)
@@ -127,6 +129,7 @@ extension ClusterDocument {
         configuration.abandonedTimelines =
             lineages.filter { $0.status != .reserved && !active.contains($0.timeline) }.map(\.timeline)
         configuration.memberNames = members.map(\.id.name)
+        if isPrimary { configuration.copyNames = members.map(\.copyName) }
         configuration.unaliasedAddresses = unaliasedAddresses
         configuration.membersWithoutData = membersWithoutData
         configuration.settings = postgresSettings

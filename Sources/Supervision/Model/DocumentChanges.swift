@@ -7,7 +7,11 @@ extension ClusterDocument {
     /// Returns a copy of the document that reserves a new timeline for `member` and records `member` as the
     /// primary. Earlier reservations whose promotions were never seen to succeed are marked `burnt`, so that
     /// no member follows them.
-    func reserving(for member: MemberID, term: Term, from position: WALPosition) -> ClusterDocument {
+    ///
+    /// - Parameter fork: the last timeline switch that leads to `position`, if it is known.
+    func reserving(
+        for member: MemberID, term: Term, from position: WALPosition, after fork: TimelineFork? = nil
+    ) -> ClusterDocument {
         var next = self
         for index in next.lineages.indices where next.lineages[index].status == .reserved {
             if isOnUnconfirmedTimeline(position, of: member),
@@ -16,7 +20,7 @@ extension ClusterDocument {
                 // The member is already on this timeline, from an earlier promotion whose success was never
                 // recorded. That timeline becomes the parent of the new timeline.
                 next.lineages[index].status = .open
-                next.lineages[index].switchLSN = next.lineages[index].startLSN
+                next.lineages[index].switchLSN = fork?.lsn ?? next.lineages[index].startLSN
             } else {
                 next.lineages[index].status = .burnt
             }

@@ -148,6 +148,15 @@ extension ClusterDocument {
         return nil
     }
 
+    /// Returns whether the standby in `report` has received WAL of a timeline that its replay has not entered
+    /// yet. Until replay has, nothing shows that this WAL connects with the earlier WAL.
+    func isShortOfTimeline(_ report: PostgresReport?) -> Bool {
+        guard let position = report?.position, let replayed = report?.replayed, replayed < position.lsn,
+            let lineage = lineage(position.timeline), lineage.parent != nil, let begin = lineage.switchLSN
+        else { return false }
+        return replayed <= begin
+    }
+
     /// Whether `left` is further along the cluster's history than `right`. The result is meaningful only if
     /// neither position has diverged from that history.
     public func isFresher(_ left: WALPosition, than right: WALPosition) -> Bool {

@@ -20,8 +20,8 @@ public struct Member: Hashable, Codable, Sendable {
 
     public var id: MemberID
     public var instance: StateDirectoryID
-    /// How many times a node has joined under this member's name. A node that loses its state directory joins
-    /// again with the next number.
+    /// Counts the machines that have held this member's data. It rises when a node joins again after losing
+    /// its state directory, and when the member moves to another address.
     public var incarnation: Int
     /// The host name or IP address at which other members and clients reach the member.
     public var address: String
@@ -109,15 +109,15 @@ public struct Member: Hashable, Codable, Sendable {
             && zone == other.zone
     }
 
-    /// The `application_name` that the member's walreceiver uses once the member's data is *valid*, which
-    /// means complete and part of the cluster's history. No other connection ever uses this name.
-    public var synchronousName: String {
+    /// The name of this member's copy of the data on its present machine.
+    /// `ClusterDocument.synchronousName(of:)` begins with it.
+    public var copyName: String {
         "\(Member.synchronousPrefix)\(Member.shortName(of: id)):\(incarnation)"
     }
-    /// The prefix of every `synchronousName`. No other `application_name` of a member has this prefix.
+    /// The prefix of every `copyName`. No other `application_name` of a member has this prefix.
     public static let synchronousPrefix = "matriarch:"
     /// The `application_name` of every connection that reads WAL for the member and may not use
-    /// `synchronousName`, such as the walreceiver of a clone that is still catching up.
+    /// its synchronous name, such as the walreceiver of a clone that is still catching up.
     public var joiningApplicationName: String { "matriarch-join:\(Member.shortName(of: id))" }
     /// The name of the physical replication slot that the other members keep for this member.
     public var slotName: String { Member.slotName(for: id) }
@@ -135,8 +135,8 @@ public struct Member: Hashable, Codable, Sendable {
     }
 
     /// The maximum length, in bytes, of the member's name within an `application_name`. Postgres truncates an
-    /// `application_name` at 63 bytes, which could give two members, or two incarnations of one member, the
-    /// same name.
+    /// `application_name` at 63 bytes, which could give two members the same name. This length leaves eleven
+    /// digits for the incarnation and the timeline.
     static let longestShownName = 40
 
     private static func shortName(of id: MemberID) -> String {

@@ -193,6 +193,11 @@ public struct FreezeAnswer: Hashable, Codable, Sendable {
     /// An upper bound for the end of the member's WAL. It accompanies the verdict `pending` when the member
     /// has stopped receiving WAL and is still replaying. See `PostgresReport.endInFiles`.
     public var endInFiles: WALPosition?
+    /// The end of WAL that the member holds beyond its reported position, but can't replay. See
+    /// `PostgresReport.unreplayable`.
+    public var unreplayableUpTo: WALPosition?
+    /// Whether the member's WAL does not continue the cluster's, because it was reset. Nil means false.
+    public var isReset: Bool?
     /// The Postgres system identifier to which the positions in this answer belong. See
     /// `PrimaryAnnouncement.system`.
     public var system: UInt64?

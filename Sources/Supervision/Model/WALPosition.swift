@@ -83,8 +83,8 @@ public struct TimelineRecord: Hashable, Codable, Sendable {
     /// of this timeline's history. It is nil until `status` is `open`.
     public var switchLSN: LSN?
     public var member: MemberID
-    /// The LSN at which the WAL of `member` ended when the timeline was reserved. The cluster's history
-    /// reaches at least this far.
+    /// The LSN at which the WAL of `member` ended when the timeline was reserved, or when the cluster started
+    /// on this timeline. The cluster's history reaches at least this far.
     public var startLSN: LSN?
     public var status: Status
 
@@ -93,5 +93,11 @@ public struct TimelineRecord: Hashable, Codable, Sendable {
     var start: WALPosition? {
         guard let parent, let startLSN else { return nil }
         return WALPosition(timeline: parent, lsn: startLSN)
+    }
+
+    /// Returns whether `fork`, from a timeline history file, shows the promotion that this record reserved:
+    /// it left the same parent, and kept all the WAL for which its member was chosen.
+    func isFulfilled(by fork: TimelineFork) -> Bool {
+        fork.child == timeline && fork.parent == parent && fork.lsn >= startLSN ?? .zero
     }
 }

@@ -63,11 +63,14 @@ extension Node {
     /// Whether the timeline numbers in the local WAL refer to the same timelines as in the cluster document.
     private var hasKnownHistory: Bool { store.data.isStray != true && store.data.lostBranches == nil }
 
-    /// The positions at which the cluster's history left each earlier timeline. Before a delayed standby
-    /// starts, the agent moves any local WAL past these positions out of pg_wal. The list is empty if this
-    /// standby is not delayed, or its timelines may not be the cluster's.
-    var forksToCut: [WALPosition] {
-        guard replayDelay != nil, hasKnownHistory, let document else { return [] }
+    /// The positions past which the agent moves local WAL out of pg_wal before a delayed standby starts. The
+    /// list is empty if this standby is not delayed.
+    var forksToCut: [WALPosition] { replayDelay == nil ? [] : knownForks }
+
+    /// The positions at which the cluster's history left each earlier timeline. The list is empty if the
+    /// local timelines may not be the cluster's.
+    var knownForks: [WALPosition] {
+        guard hasKnownHistory, let document else { return [] }
         return document.activeLineages.compactMap { lineage in
             lineage.parent.flatMap { parent in
                 lineage.switchLSN.map { WALPosition(timeline: parent, lsn: $0) }

@@ -17,7 +17,7 @@ extension Rule {
         applies: { node in
             node.postgres.report?.gate == .open
                 && (!node.streamsAsDesired && !node.followsDesiredHistory || node.holdsLostBranch
-                    || node.store.data.unproven != nil)
+                    || node.store.data.unproven != nil || node.postgres.report?.unreplayable != nil)
         },
         action: { node in
             node.mayTry(.freeze)
@@ -30,14 +30,16 @@ extension Rule {
             + "stream, rewind or clone.",
         applies: {
             $0.postgres.report?.gate == .closed
-                && ($0.postgres.report?.finalWALPosition == nil || $0.awaitsReplay)
+                && ($0.postgres.report?.finalWALPosition == nil || $0.awaitsReplay
+                    || $0.postgres.report?.hasUncheckedWAL == true
+                        && $0.document?.isShortOfTimeline($0.postgres.report) == true)
         },
         action: { .wait($0.unknownWALEndReason) })
 
     static let awaitPrimaryWord = Rule(
         name: "await-primary-word",
         why: "A standby waits for a heartbeat from the primary before it streams or discards any data.",
-        applies: { $0.postgres.report?.gate == .closed && !$0.hasPrimaryBeacon },
+        applies: { $0.postgres.report?.gate == .closed && (!$0.hasPrimaryBeacon || $0.awaitsWordToRefetch) },
         action: { node in
             .wait(
                 node.sourceWait
@@ -158,7 +160,9 @@ extension Node {
     /// WAL.
     fileprivate var followsDesiredHistory: Bool {
         guard let desired = desiredUpstream else { return false }
-        guard let followed = postgres.followed else { return isFoundStreaming(from: desired) }
+        guard let followed = postgres.followed else {
+            return isFoundStreaming(from: desired) && document?.isShortOfTimeline(postgres.report) == false
+        }
         // In a standby cluster the host must match too, because another host of the source cluster may have
         // different WAL under the same timeline number.
         let isSameHost = followed.address == desired.address && followed.port == desired.port
@@ -208,13 +212,23 @@ extension Node {
         guard let mark = rejoin.mark, let report = postgres.report, report.streaming, streamsAsDesired,
             let position = report.position, position.timeline == mark.position.timeline
         else { return false }
-        return position.lsn >= mark.position.lsn
+        return position.lsn >= mark.position.lsn && document?.isShortOfTimeline(report) == false
+    }
+
+    /// Whether this standby is stuck in its WAL, and has not heard the primary since it found that out. If
+    /// the primary is gone, the failover needs this member's report, which no longer counts once a repair has
+    /// begun.
+    fileprivate var awaitsWordToRefetch: Bool {
+        guard let since = postgres.stuckSince, store.data.state == .valid, !view.followsSource else {
+            return false
+        }
+        return peers.beacon.map { $0.at <= since } ?? true
     }
 
     /// The server from which this standby should stream and the application name that it should use, or nil
     /// if no upstream server is known.
     fileprivate var desiredUpstream: Upstream? {
-        sourceUpstream ?? (store.data.state == .valid ? view.upstream : view.joiningUpstream)
+        sourceUpstream ?? (store.data.state == .valid && !hasMoved ? view.upstream : view.joiningUpstream)
     }
 
     /// Whether the standby is set up with the desired upstream server and application name. Either this agent

@@ -54,6 +54,11 @@ extension Rule {
         applies: { $0.hasDiverged },
         action: { node in
             let reason = node.jobs.failure(of: .rewind).map(\.reason).map { "it can't be rewound (\($0))" }
+            if node.document?.isReset(node.postgres.report) == true {
+                var record = node.cloningRecord
+                record.isStray = true
+                return .giveUp(record, "its data will be cloned again, because \(ClusterDocument.resetText)")
+            }
             if node.store.data.isStray == true {
                 return .giveUp(
                     node.cloningRecord,
@@ -78,6 +83,10 @@ extension Node {
     /// the data is cloned instead.
     private static let rewindLimit = 3
 
+    /// Whether the data was changed outside the agent's control, by a promotion, a start or a reset of the
+    /// WAL.
+    private var isStray: Bool { store.data.isStray == true || document?.isReset(postgres.report) == true }
+
     /// Whether the local WAL contains records that are not part of the cluster's history. This is decided
     /// only while the gate is closed, which means that the walreceiver can't connect and the WAL can't grow.
     var hasDiverged: Bool {
@@ -85,7 +94,7 @@ extension Node {
         else {
             return false
         }
-        if store.data.isStray == true || store.data.isOnLostBranch(end) { return true }
+        if isStray || store.data.isOnLostBranch(end) { return true }
         switch document.historyRelation(of: end) {
         case .diverged, .unknown: return true
         case .current, .ancestor: return false
@@ -109,7 +118,7 @@ extension Node {
     /// nil for data that was promoted or started by hand, whose WAL only appears to be on one of the
     /// cluster's timelines.
     var divergence: WALDivergence? {
-        guard store.data.isStray != true, let walEnd = postgres.walEnd else { return nil }
+        guard !isStray, let walEnd = postgres.walEnd else { return nil }
         return document?.divergence(of: walEnd, knowing: store.data.lostBranches ?? [])
     }
 

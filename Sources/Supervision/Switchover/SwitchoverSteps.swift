@@ -52,7 +52,9 @@ extension Rule {
             }
             let isRepeated = node.switchover.run?.checkpointedAt != nil
             return .order(
-                .checkpoint(successor: successor?.synchronousName, warming: isRepeated ? nil : warming))
+                .checkpoint(
+                    successor: successor.flatMap { node.document?.synchronousName(of: $0) },
+                    warming: isRepeated ? nil : warming))
         })
 
     static let switchoverAwaitCheckpoint = Rule(
@@ -213,7 +215,7 @@ extension Node {
         }
         let isQuorum = document.durability.isQuorum
         guard health.isLogBlocked || run.expectsSlowShutdown && isQuorum else { return nil }
-        return FinalFlush(to: target.synchronousName, isRequired: !isQuorum)
+        return FinalFlush(to: document.synchronousName(of: target), isRequired: !isQuorum)
     }
 
     /// The application names of the standbys that a planned shutdown does not wait for. Clients are waiting

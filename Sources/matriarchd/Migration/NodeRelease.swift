@@ -40,7 +40,7 @@ struct NodeRelease {
     /// released, even if a later step fails.
     func begin(_ document: ClusterDocument) throws {
         try instance.forgetRelease()
-        let kept = member(of: document).map { DataDirectoryRelease($0).unusedSavedFilesDirectory }
+        let kept = try member(of: document).map { try DataDirectoryRelease($0).unusedSavedFilesDirectory }
         try ReleaseMarkerFile(document: document, kept: kept).write(configuration)
     }
 

@@ -19,7 +19,7 @@ struct CopiedState {
     /// - Returns: nil if the directory has no state files.
     /// - Throws: an error if a running agent uses the directory.
     static func find(in path: String) throws -> CopiedState? {
-        guard slots.contains(where: { Files.exists("\(path)/\($0)") }) else { return nil }
+        guard try slots.contains(where: { try Files.isPresent("\(path)/\($0)") }) else { return nil }
         let lock: FileLock
         do { lock = try Files.lock("\(path)/lock") } catch let held as FileLock.AlreadyLockedError {
             throw StartError(

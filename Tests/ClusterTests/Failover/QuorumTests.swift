@@ -86,18 +86,27 @@ extension RealPostgres {
                     at: primary.database) == "2"
             }
 
+            // No agent has checked the holder's WAL against this timeline, so it counts for no commit.
+            let state =
+                "select sync_state from pg_stat_replication where application_name like '%:\(holder.name):%'"
+            #expect(try primary.value(state) == "async")
+
             // The message overfills the socket's buffers, so the commit after it reaches only the holder.
             let receiver = try #require(lagging.postgresProcess("walreceiver"))
             Processes.signal(SIGSTOP, receiver)
-            _ = try primary.value(
+            try primary.value(
+                "set synchronous_commit = local",
                 "select pg_logical_emit_message(false, 'filler', repeat('x', 32 << 20))",
-                "create table acknowledged ()", at: primary.entrance)
+                "create table newest ()")
+            try cluster.until("the holder has the commit") {
+                try holder.value("select to_regclass('newest')") != nil
+            }
             try [primary, holder].losePower()
             Processes.signal(SIGCONT, receiver)
             try holder.returnPower()
 
             try cluster.until(.primary(isNot: primary.name), seenBy: standbys, within: Arena.timeout)
-            #expect(try holder.value("select to_regclass('acknowledged')", at: holder.entrance) != nil)
+            #expect(try holder.value("select to_regclass('newest')", at: holder.entrance) != nil)
         }
 
         private func trial(_ mode: String, _ body: (Cluster, Trial) throws -> Void) throws {

@@ -15,7 +15,8 @@ extension RealPostgres {
             var options = Cluster.Options(nodes: 3, spares: 47, placement: .loopback, settings: settings)
             options.regions = (0..<50).map { $0 < 3 ? options.region : "far\($0 % 5)" }
             let cluster = try Cluster(options, programs: Programs(directory: BuiltPrograms.directory))
-            try useSmallSegments(cluster)
+            // Each base backup ends two WAL segments, and each member gets them: 16 MB would be too much.
+            try cluster.useSmallSegments()
             try Arena.trial(on: cluster, once: .counted(2)) { cluster, trial in
                 let (old, everybody) = (try cluster.primary(), cluster.nodes + cluster.spares)
                 for voter in cluster.nodes { try grantRealTime(to: voter) }
@@ -54,18 +55,6 @@ extension RealPostgres {
         private func grantRealTime(to node: ClusterNode) throws {
             let (priority, agent) = (Thread.realtimePriority, try node.process(.agent).pid)
             try Tool.run(["chrt", "--rr", "--reset-on-fork", "--pid", "\(priority)", "\(agent)"])
-        }
-
-        /// Each base backup ends two WAL segments, and each member gets them: 16 MB would be too much.
-        private func useSmallSegments(_ cluster: Cluster) throws {
-            let bin = cluster.directory + "/small-segments"
-            let script = #"""
-                mkdir -m 755 "$0" && ln -s "$1"/* "$0" && rm "$0/initdb"
-                printf '#!/bin/sh\nexec %s/initdb --wal-segsize=1 "$@"\n' "$1" > "$0/initdb"
-                chmod 755 "$0/initdb"
-                """#
-            try Tool.run(["sh", "-ec", script, bin, cluster.nodes[0].postgresBin])
-            for node in cluster.nodes { try node.configure(["postgres_bin_directory": bin]) }
         }
 
         /// It takes 20 GB of disk.

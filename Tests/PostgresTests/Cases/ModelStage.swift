@@ -6,10 +6,12 @@ import TestSupport
 
 /// The simulator's servers, without agents: orders and time are the test's.
 final class ModelStage: Stage {
-    private let world: World
+    let world: World
 
-    init() {
+    /// - Parameter hasSmallSegments: whether a segment has 1 MB.
+    init(hasSmallSegments: Bool = false) {
         var options = Options.calm(3)
+        if hasSmallSegments { options.writeBytes = 128 << 10 }
         (options.writers, options.probeInterval) = (0, .seconds(1_000_000))
         world = World(seed: 1, options: options, checkers: [])
         for machine in world.machines {
@@ -37,8 +39,10 @@ final class ModelStage: Stage {
     }
 }
 
-private final class ModelServer: Server {
-    private let machine: Machine
+final class ModelServer: Server {
+    let machine: Machine
+    /// All of the WAL, while the end of its last record is not flushed.
+    var unflushed: Log?
     private let lane: OrderLane
     private let outcomes = Outcomes()
     private var epoch: Term = 0

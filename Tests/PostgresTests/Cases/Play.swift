@@ -44,12 +44,12 @@ protocol Stage {
 final class Play {
     private let stage: any Stage
     private var members: [String] = []
-    private var servers: [String: any Server] = [:]
+    private(set) var servers: [String: any Server] = [:]
     private var rules: [String: ManagedConfiguration.SynchronousStandbys] = [:]
     private var ends: [String: WALPosition] = [:]
     private var timeline: Timeline = 1
     /// Where each timeline left the one before it.
-    private var opened: [Timeline: LSN] = [:]
+    private(set) var opened: [Timeline: LSN] = [:]
 
     /// What is on its way to the standbys waits for a moment, too, and longer on a busy machine.
     private static let looksAtAWait = 100
@@ -107,7 +107,7 @@ final class Play {
         case .failed: "failed"
         case .impossible: "impossible"
         case .secured: "secured"
-        case .promoted(let timeline, _): "promoted to timeline \(timeline)"
+        case .promoted(let fork): "promoted to timeline \(fork.child)"
         }
     }
 
@@ -133,7 +133,7 @@ final class Play {
         return results.filter { $0.failure != nil }.map { "\($0)" }.joined(separator: "\n")
     }
 
-    private func configuration(of server: any Server, asPrimary: Bool) -> ManagedConfiguration {
+    func configuration(of server: any Server, asPrimary: Bool) -> ManagedConfiguration {
         let all = members.compactMap { servers[$0]?.member }
         return ManagedConfiguration(
             synchronousStandbys: asPrimary ? rules[server.member.id.name] ?? .none : .placeholder,
@@ -142,10 +142,10 @@ final class Play {
             credentials: Self.credentials, lease: .seconds(5), isPrimary: asPrimary, timeline: timeline)
     }
 
-    private func upstream(of server: any Server, _ source: any Server, isValid: Bool = true) -> Upstream {
+    func upstream(of server: any Server, _ source: any Server, isValid: Bool = true) -> Upstream {
         Upstream(
             member: source.member.id, address: source.member.address, port: source.member.postgresPort,
-            applicationName: isValid ? server.member.synchronousName : server.member.joiningApplicationName,
+            applicationName: isValid ? server.member.copyName : server.member.joiningApplicationName,
             slot: server.member.slotName, role: Self.credentials.replicationRole,
             password: Self.credentials.replicationPassword, timeline: timeline)
     }
@@ -154,7 +154,7 @@ final class Play {
 
     private func reconcileRule(_ words: [String], to server: any Server) throws -> String {
         let names = words.dropFirst().first?.split(separator: ",").compactMap {
-            servers[String($0)]?.member.synchronousName
+            servers[String($0)]?.member.copyName
         }
         rules[server.member.id.name] =
             Int(words.first ?? "").map { .any($0, (names ?? []).sorted()) }
@@ -194,9 +194,9 @@ final class Play {
         if isArmed { try server.arm() }
         let skipped = wanted > timeline + 1 ? Array(timeline + 1..<wanted) : []
         let result = server.carryOut(.promote(PromotionPlan(timeline: wanted, skip: skipped)))
-        if case .promoted(let reached, let start) = result {
-            timeline = reached
-            opened[reached] = start
+        if case .promoted(let fork) = result {
+            timeline = fork.child
+            opened[fork.child] = fork.lsn
         }
         return word(result)
     }

@@ -8,25 +8,41 @@ import TestSupport
 
 /// Real servers on this machine.
 final class RealStage: Stage {
-    func server(_ name: String) throws -> any Server { RealServer(try Instance(name)) }
+    private let hasSmallSegments: Bool
+
+    /// - Parameter hasSmallSegments: whether a segment has 1 MB.
+    init(hasSmallSegments: Bool = false) { self.hasSmallSegments = hasSmallSegments }
+
+    func server(_ name: String) throws -> any Server {
+        RealServer(try Instance(name), hasSmallSegments: hasSmallSegments)
+    }
 
     func wait(for what: String, until condition: () throws -> Bool) throws {
         _ = try waitFor(what) { try condition() ? true : nil }
     }
 }
 
-private final class RealServer: Server {
-    private let instance: Instance
+final class RealServer: Server {
+    let instance: Instance
+    private let hasSmallSegments: Bool
     private var clients: [Int: ChildProcess] = [:]
+    /// As an agent's, it remembers what it has seen of replay.
+    private lazy var statusQuery = StatusQuery(instance.postgres)
 
-    init(_ instance: Instance) { self.instance = instance }
+    init(_ instance: Instance, hasSmallSegments: Bool) {
+        (self.instance, self.hasSmallSegments) = (instance, hasSmallSegments)
+    }
 
     deinit { for client in clients.values { try? client.signal(SIGKILL) } }
 
     var member: Member { instance.member }
-    var report: PostgresReport { instance.report }
+    var report: PostgresReport { OperationContext.report(by: statusQuery) }
 
-    func carryOut(_ order: PostgresOperation) -> PostgresOutcome.Result { instance.attempt(order).result }
+    func carryOut(_ order: PostgresOperation) -> PostgresOutcome.Result {
+        guard hasSmallSegments, case .initialize = order else { return instance.attempt(order).result }
+        do { try initializeWithSmallSegments() } catch { return .failed("\(error)") }
+        return .done
+    }
     func arm() throws { try instance.arm() }
     func kill() throws { try instance.kill() }
 

@@ -32,7 +32,7 @@ import Testing
                 #expect(!DataDirectory.isAbsent(hidden))
                 try node.shell("chmod 700 ../fast")
                 try previous.remove(version: "15")
-                #expect(!previous.exists && Files.exists(node.directory.file("fast/PG_15_1")))
+                #expect(try !previous.exists && Files.exists(node.directory.file("fast/PG_15_1")))
             }
         }
     }

@@ -44,7 +44,7 @@ struct CheckpointTests {
                     try server.sql("select div(mod(\(place) - '0/0', 16777216), 1048576)")
                 }
                 // With archive_mode the shutdown will switch, and has little of this segment left to pad.
-                try a.perform(.checkpoint(successor: b.member.synchronousName))
+                try a.perform(.checkpoint(successor: b.member.copyName))
                 #expect(try a.sql(segment) == first)
                 #expect(try megabytes("pg_current_wal_flush_lsn()", at: a) == "14")
                 try a.sql("alter system set archive_mode = off")
@@ -56,12 +56,12 @@ struct CheckpointTests {
                 try a.sql("select pg_logical_emit_message(true, 'test', repeat('x', 8000000))")
                 try a.perform(.checkpoint())
                 #expect(try megabytes("pg_current_wal_lsn()", at: a) == "7")
-                try a.perform(.checkpoint(successor: b.member.synchronousName))
+                try a.perform(.checkpoint(successor: b.member.copyName))
                 try b.catchUp(with: a)
                 #expect(try megabytes("pg_last_wal_receive_lsn()", at: b) == "0")
                 // One that has just begun is not given up.
                 let begun = try a.sql(segment)
-                try a.perform(.checkpoint(successor: b.member.synchronousName))
+                try a.perform(.checkpoint(successor: b.member.copyName))
                 #expect(try a.sql(segment) == begun)
             }
         }

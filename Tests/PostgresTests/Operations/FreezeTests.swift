@@ -26,7 +26,7 @@ import Testing
                 try b.perform(.follow(b.upstream(a, timeline: 1)))
                 try b.catchUp(with: a)
                 #expect(try b.guardEndpoint.state().postmaster == postmaster)
-                #expect(b.report.streamingName == b.member.synchronousName)
+                #expect(b.report.streamingName == b.member.copyName)
                 #expect(b.report.streamingFrom == "127.0.0.1:\(a.postgres.port)")
                 #expect(b.report.finalWALPosition == nil)
             }

@@ -27,12 +27,12 @@ struct PrewarmTests {
                 try b.sql("alter system set log_statement = 'all'")
                 try b.sql("select pg_reload_conf()")
                 _ = try waitFor("b logs") { try b.sql("show log_statement") == "all" ? true : nil }
-                try a.perform(.checkpoint(successor: b.member.synchronousName, warming: target))
+                try a.perform(.checkpoint(successor: b.member.copyName, warming: target))
                 let path = try #require(try a.sql("select pg_relation_filepath('used')"))
                 #expect(try Files.readText(b.directory.file("postgres.log"), limit: 1 << 24).contains(path))
 
                 try b.perform(.stop(bound: .seconds(30)))
-                try a.perform(.checkpoint(successor: b.member.synchronousName, warming: target))
+                try a.perform(.checkpoint(successor: b.member.copyName, warming: target))
             }
         }
     }

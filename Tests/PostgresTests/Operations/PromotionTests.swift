@@ -189,7 +189,9 @@ import Testing
                 try b.sql("select pg_promote(false)")
                 let wal = WALDirectory(b.postgres.dataDirectory)
                 let deadline = Deadline.after(.seconds(20))
-                while wal.history(2) == nil, !deadline.isPast { Deadline.pause(.microseconds(50)) }
+                while !Files.exists(wal.path + "/" + WALNames.history(2)), !deadline.isPast {
+                    Deadline.pause(.microseconds(50))
+                }
                 try b.kill()
                 try b.perform(.startStandby(b.configuration(asPrimary: false, timeline: 2)))
                 let settled = try b.awaitSettled()

@@ -85,7 +85,7 @@ import Testing
         let insert = "insert into t select from pg_logical_emit_message(true, 'test', repeat('x', 40000000))"
         _ = try client.query(insert, until: .after(.seconds(60)))
         kill(receiver.pid, SIGCONT)
-        let flush = FinalFlush(to: b.member.synchronousName, isRequired: false)
+        let flush = FinalFlush(to: b.member.copyName, isRequired: false)
         try a.perform(.stop(bound: .zero, flushingTo: flush))
         _ = try waitFor("the standby has it") { (try? b.sql("select count(*) from t")) == "1" ? true : nil }
 

@@ -62,7 +62,7 @@ import Testing
                 defer { try? ProcessHandle(receiver)?.signal(SIGCONT) }
                 let told = Mutex<[OperationMessage]>([])
                 let context = a.context(Cancellation()) { word in told.withLock { $0.append(word) } }
-                let far = [b.member.synchronousName]
+                let far = [b.member.copyName]
                 let outcome = context.outcome(of: .stop(bound: .seconds(30), leavingBehind: far))
                 #expect(outcome.result == .done)
                 #expect(outcome.report.finalWALPosition != nil, "it did not stop cleanly")

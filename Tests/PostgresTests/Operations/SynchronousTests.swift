@@ -95,7 +95,7 @@ import Testing
                     let outcome = context.outcome(of: .configure(a.configuration(asPrimary: true)))
                     return (outcome, notes.withLock { $0 })
                 }
-                let (name, other) = (b.member.synchronousName, "matriarch:c:c")
+                let (name, other) = (b.member.copyName, "matriarch:c:c")
                 var result = configure(1, [name])
                 let first = try #require(result.0.place)
                 _ = try a.openClient().query("create table t (v int)", until: Deadline.after(.seconds(5)))

@@ -156,7 +156,7 @@ final class Instance {
     func upstream(_ source: Instance, timeline: Timeline, valid: Bool = true) -> Upstream {
         Upstream(
             member: source.member.id, address: "127.0.0.1", port: source.postgres.port,
-            applicationName: valid ? member.synchronousName : member.joiningApplicationName,
+            applicationName: valid ? member.copyName : member.joiningApplicationName,
             slot: member.slotName,
             role: Self.credentials.replicationRole, password: Self.credentials.replicationPassword,
             timeline: timeline)
@@ -195,10 +195,10 @@ final class Instance {
     /// A promotion that must succeed: which timeline it became, and where that begins.
     func promote(_ plan: PromotionPlan) throws -> (timeline: Timeline, switchLSN: LSN) {
         let outcome = attempt(.promote(plan))
-        guard case .promoted(let timeline, let start) = outcome.result else {
+        guard case .promoted(let fork) = outcome.result else {
             throw OrderFailed(node: member.id.name, reason: outcome.reason ?? "no promotion")
         }
-        return (timeline, start)
+        return (fork.child, fork.lsn)
     }
 
     /// A session that sees table t as it is now, and keeps seeing it.

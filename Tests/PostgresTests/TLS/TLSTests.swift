@@ -292,7 +292,7 @@ extension Instance {
         }
         try perform(.follow(upstream(source, security)))
         try awaitStreaming()
-        #expect(report.streamingName == member.synchronousName)
+        #expect(report.streamingName == member.copyName)
     }
 
     /// Why a session of the replication role fails; nil when it does not.

@@ -146,10 +146,38 @@ import Testing
         try directory.write(WALDirectory.placeholder, to: "pg_wal/00000003.history")
         #expect(try wal.sanitize(for: standby, limit: 5, history: [4, 1]) == [2, 5])
         #expect(try wal.historyTimelines() == [2, 3, 4])
-        #expect(wal.history(2)?.branches.isEmpty == true)
-        #expect(wal.history(4)?.start == LSN(0x500_0148))
+        #expect(try wal.history(2)?.branches.isEmpty == true)
+        #expect(try wal.history(4)?.start == LSN(0x500_0148))
         // Without a limit from the cluster nothing is known to be wrong with it.
         #expect(try wal.sanitize(for: standby, limit: nil) == [])
+    }
+
+    @Test func aHistoryFileThatCannotBeReadStopsTheStartAndIsKept() throws {
+        let directory = try TemporaryDirectory("wal")
+        let (wal, file) = (WALDirectory(directory.path), directory.file("pg_wal/00000002.history"))
+        let standby = try control("in archive recovery", timeline: 1, checkpoint: "0/4000000")
+        for damaged in ["", "1\t0/", "\0\0\0\0"] {
+            try directory.write(damaged, to: "pg_wal/00000002.history")
+            #expect(throws: SystemError.self) { try wal.sanitize(for: standby, limit: 2) }
+            #expect(try Files.readText(file) == damaged)
+        }
+        // A link to itself fails to open, as a file on a bad sector does.
+        try Files.replaceLink(file, to: file)
+        #expect(throws: SystemError.self) { try wal.sanitize(for: standby, limit: 2) }
+        #expect(try wal.historyTimelines() == [2])
+    }
+
+    @Test func aHistoryFileThatPostgresMustNotSeeIsKeptUnderAnotherName() throws {
+        let directory = try TemporaryDirectory("wal")
+        let wal = WALDirectory(directory.path)
+        let texts = ["1\t0/5000148\tx\n", "1\t0/5000148\tx\n", "1\t0/6000000\tx\n", WALDirectory.placeholder]
+        for text in texts {
+            try directory.write(text, to: "pg_wal/00000002.history")
+            #expect(try wal.setHistoriesAside { $0 > 1 } == [2])
+        }
+        let kept = try Files.list(wal.path).sorted()
+        #expect(kept == ["00000002.history.set-aside", "00000002.history.set-aside.2"])
+        #expect(try kept.map { try Files.readText("\(wal.path)/\($0)") } == [texts[0], texts[2]])
     }
 
     @Test func aStartKeepsTheWALThatArrivedWhileTheAgentWasDown() throws {
@@ -165,7 +193,7 @@ import Testing
         let segment = WALNames.segment(LSN(0x500_0000), timeline: 3, segmentBytes: Self.segment)
         try directory.write("WAL", to: "pg_wal/" + segment)
         #expect(try wal.sanitize(for: standby, limit: 1, history: [1]) == [4])
-        #expect(wal.history(2)?.start == LSN(0x500_0200) && wal.history(3)?.start == LSN(0x500_0300))
+        #expect(try wal.history(2)?.start == LSN(0x500_0200) && wal.history(3)?.start == LSN(0x500_0300))
         #expect(try wal.sanitize(for: standby, limit: 2, history: [2, 1], abandoned: [3]) == [3])
     }
 
@@ -253,8 +281,8 @@ import Testing
         try directory.write("1\t0/5000148\tx\n", to: "pg_wal/00000006.history")
         try wal.reserve(5, from: 1)
         #expect(try wal.historyTimelines() == [2, 3, 4])
-        #expect(wal.history(2)?.start == LSN(0x500_0148))
-        #expect(wal.history(3)?.branches.isEmpty == true)
+        #expect(try wal.history(2)?.start == LSN(0x500_0148))
+        #expect(try wal.history(3)?.branches.isEmpty == true)
     }
 
     @Test func accessIsWrittenAsReviewed() throws {

@@ -103,7 +103,7 @@ struct DurabilityChecker: Checker {
                 names.contains(sender.name)
             else { continue }
             let isCounted = rules.contains { rule in
-                let counted = rule.members.compactMap { document.member($0)?.synchronousName }
+                let counted = rule.members.compactMap { document.synchronousName(of: $0) }
                 return needed >= rule.acknowledgements && names.allSatisfy(counted.contains)
             }
             if isCounted { continue }

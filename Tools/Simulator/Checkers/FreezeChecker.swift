@@ -40,7 +40,12 @@ struct FreezeChecker: Checker {
         let isBound =
             position == answer.endInFiles && position.timeline == whole?.timeline
             && position.lsn >= whole?.lsn ?? .zero
-        guard position == truth || position == whole || isBound else {
+        // Until replay has come to a damaged record, nothing shows that it is damaged.
+        let held = machine.postgres.directory?.unreplayable.map(world.wal.position)
+        if let held, held.lsn > truth.lsn, position != held, answer.unreplayableUpTo != held {
+            return "\(machine.id) says that it is frozen at \(position), and hides its WAL up to \(held)"
+        }
+        guard position == truth || position == whole || position == held || isBound else {
             return "\(machine.id) says that it is frozen at \(position), and its log ends at \(truth)"
         }
         if answer.dataState == .valid, machine.postgres.directory == nil {

@@ -38,7 +38,7 @@ struct OrderChecker: Checker {
             }
             return nil
         case .startStandby, .stop, .freeze, .configure, .tendSlots, .fetchSlots, .checkpoint, .archive,
-            .makeRoom, .upgrade, .surveySource, .clients, .compareWAL:
+            .makeRoom, .upgrade, .surveySource, .clients, .compareWAL, .rereadWAL:
             return nil
         }
     }

@@ -16,6 +16,8 @@ struct PromotionChecker: Checker {
         let system: UInt64?
         /// Where its last complete record truly ended.
         let held: LSN
+        /// Whether it holds WAL beyond that, which it can't replay.
+        let isDamaged: Bool
     }
 
     private var heard: [MemberID: [Term: [Answer]]] = [:]
@@ -28,7 +30,9 @@ struct PromotionChecker: Checker {
             let system = answer.system ?? from.postgres.directory?.systemIdentifier
             let held = from.postgres.directory.map { world.wal.whole($0.log).end }
             heard[machine.id, default: [:]][answer.term, default: []].append(
-                Answer(from: from.id, answer: answer, system: system, held: held ?? .zero))
+                Answer(
+                    from: from.id, answer: answer, system: system, held: held ?? .zero,
+                    isDamaged: from.postgres.directory?.unreplayable != nil))
             return nil
         case .persisting(let machine, let state):
             guard let document = state.hard.accepted?.document, let lineage = document.currentLineage,
@@ -37,7 +41,14 @@ struct PromotionChecker: Checker {
             else { return nil }
             judged[document.systemIdentifier, default: []].append(lineage.timeline)
             return judge(machine, document, lineage, world)
-        case .promoted(let machine, _, let log):
+        case .promoted(let machine, let from, let log):
+            let lineage = machine.agent.node?.document?.lineage(world.wal.timeline(of: log))
+            if let lineage,
+                from.end < lineage.startLSN ?? .zero || machine.postgres.claimedParent != lineage.parent
+            {
+                return
+                    "\(machine.id) leaves \(machine.postgres.claimedParent) at \(from.end), not as reserved"
+            }
             world.tally.promotions += 1
             world.tally.lostWrites += lost(by: log, of: machine, world)
             return nil
@@ -63,16 +74,13 @@ struct PromotionChecker: Checker {
         // An operator's override skips all but the majority and its freeze.
         if before.pendingOverride != nil { return nil }
         for answer in answers where document.voters.contains(answer.from) {
-            guard case .frozen(let theirs) = answer.answer.verdict, answer.answer.dataState == .valid,
-                document.isFresher(theirs, than: mine), isInHistory(theirs, of: answer.from, before)
+            guard case .frozen(var theirs) = answer.answer.verdict, answer.answer.dataState == .valid,
+                answer.answer.isReset != true, isInHistory(theirs, of: answer.from, before)
             else { continue }
-            // No client has written on the timeline of an unfinished promotion. So in asynchronous mode, a
-            // member that is further along the parent timeline holds all of that WAL's writes.
-            if !before.durability.isQuorum, before.isOnUnconfirmedTimeline(theirs, of: answer.from),
-                before.currentLineage?.parent == mine.timeline, mine.lsn > theirs.lsn
-            {
-                continue
-            }
+            // What a member can't replay is not its WAL, whatever it believed when it answered.
+            if answer.isDamaged, answer.held <= mine.lsn { continue }
+            theirs = rank(theirs, of: answer.from, before)
+            guard document.isFresher(theirs, than: rank(mine, of: machine.id, before)) else { continue }
             // A member that can't be promoted gives up its data within the allowed lag; pulling comes later.
             let isWithinLag = mine.lsn.behind(theirs.lsn) <= document.maximumLagOnFailover
             if answer.answer.unpromotable != nil, isWithinLag { continue }
@@ -96,13 +104,26 @@ struct PromotionChecker: Checker {
         return nil
     }
 
+    /// In mode `off`, the member of an unfinished promotion ranks by the position at which that promotion
+    /// began.
+    private func rank(_ position: WALPosition, of member: MemberID, _ before: ClusterDocument) -> WALPosition
+    {
+        guard !before.durability.isQuorum, before.isOnUnconfirmedTimeline(position, of: member),
+            let parent = before.currentLineage?.parent, let start = before.currentLineage?.startLSN
+        else { return position }
+        return WALPosition(timeline: parent, lsn: start)
+    }
+
     /// In quorum mode enough standbys must be frozen for every acknowledged write to be among them, or one
     /// member has all of the last primary's WAL.
     private func countCopies(
         _ machine: Machine, _ answers: [Answer], _ before: ClusterDocument, _ world: World
     ) -> String? {
+        if machine.postgres.directory?.origin != nil {
+            return "\(machine.id) is promoted with WAL that was reset"
+        }
         var copies: [MemberID] = machine.postgres.directory == nil ? [] : [machine.id]
-        for answer in answers where answer.answer.dataState == .valid {
+        for answer in answers where answer.answer.dataState == .valid && answer.answer.isReset != true {
             guard let position = answer.answer.end else { continue }
             // Diverged WAL counts up to its fork, if the promoted member's WAL goes that far.
             let fork = before.divergence(of: position)?.fork.lsn

@@ -2,7 +2,8 @@ import Consensus
 import Supervision
 
 /// I14, I15: what is written on a standby that somebody promotes waits for a name that nobody bears; and
-/// only a standby with valid data streams under the name that acknowledges commits.
+/// only a standby with valid data streams under the name that acknowledges commits, once its WAL is known to
+/// connect with the primary's timeline.
 struct StandbyChecker: Checker {
     let name = "I14 I15 standbys"
     let sights: [Sight] = [.synchronous, .history]
@@ -17,6 +18,10 @@ struct StandbyChecker: Checker {
         case .streamBegan(let machine, let upstream):
             guard let name = machine.postgres.server?.receiver?.name, name.hasPrefix("matriarch:") else {
                 return nil
+            }
+            if machine.postgres.server?.hasGap == true, counts(name, at: upstream) {
+                return
+                    "\(machine.id) acknowledges as \(name), with a gap after \(machine.postgres.position)"
             }
             // Data that a new clone will replace is intact until its Postgres is stopped.
             if [.valid, .cloning].contains(machine.agent.durable.data.state) { return nil }

@@ -91,7 +91,7 @@ struct PrimaryArchiveSnapshot {
         archiver = Archiver(context: context, session: session)
         subject = ArchiveRunState.TimelineArchiveSettings(
             timeline: timeline, command: command, library: library)
-        let history = context.wal.history(timeline) ?? TimelineHistory(parsing: "")
+        let history = try context.wal.history(timeline) ?? TimelineHistory(parsing: "")
         inherited = InheritedWAL(timeline: timeline, history: history, segmentBytes: bytes)
         (self.written, systemIdentifier) = (written, UInt64(bitPattern: system))
         (held, timeout) = (row[5].flatMap { LSN($0) }, row[7].flatMap { Int64($0) } ?? 0)

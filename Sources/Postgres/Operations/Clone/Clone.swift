@@ -29,7 +29,7 @@ struct Clone {
         }
         // The lock keeps others from starting Postgres in the old directory, or changing it, during the
         // clone.
-        if Files.isDirectory(instance.dataDirectory) {
+        if try Files.leadsToDirectory(instance.dataDirectory) {
             let lock = try Files.lockDirectory(instance.dataDirectory)
             try replaceData()
             withExtendedLifetime(lock) {}
@@ -43,18 +43,19 @@ struct Clone {
         if let programs = plan.programs { try change(to: programs) }
         try checkSource()
         let version = try DataDirectory.binaryVersion(instance)
-        let isNew = DataDirectory.isAbsent(instance) && !Files.exists(instance.keptDirectory + "/PG_VERSION")
+        let isNew =
+            try DataDirectory.isAbsent(instance) && !Files.isPresent(instance.keptDirectory + "/PG_VERSION")
         if !plan.source.usesSourceRole {
             try ClonePrerequisiteCheck(plan: plan, context: context, isFirstClone: isNew).wait(doing)
         }
         try context.cancellation.check(doing)
         // The diverged WAL is saved first, because making room for the clone may remove the old data.
-        let isSaved = saveDiverged()
+        let isSaved = try saveDiverged()
         try CloneConfigFileMerger(instance: instance).recoverKept()
         let previous = PreviousDataDirectory(instance: instance)
         try previous.finishMovingDataAside()
         try previous.setAsideIfKept()
-        let isForeign = isForeign(version)
+        let isForeign = try isForeign(version)
         let spaces = try tablespaces()
         try checkTablespaces(spaces, version)
         if let message = try WALStorage(instance: instance).claim() { context.note(message) }
@@ -69,7 +70,7 @@ struct Clone {
                 ? nil : RepositoryClone(backup: $0, source: plan.source, context: context)
         }
         if let why = plan.whyNoBackup { noteFallback(why) }
-        let isReused = restorer != nil && !isForeign && Files.isDirectory(instance.data("base"))
+        let isReused = try restorer != nil && !isForeign && Files.leadsToDirectory(instance.data("base"))
         if !isResumed {
             try makeRoom(
                 for: bytes, in: parent, version, reusing: isReused ? restorer : nil,
@@ -82,7 +83,7 @@ struct Clone {
             throw error
         }
         try installer.install(spaces, version, isForeign: isForeign)
-        guard !isSaved, previous.exists else { return }
+        guard !isSaved, try previous.exists else { return }
         try previous.keep(because: "its diverged WAL could not be saved")
         context.note(
             "\(instance.previousDirectory) is kept until you remove it, because this old data directory may "
@@ -132,12 +133,12 @@ struct Clone {
     /// Switches this member to the cluster's Postgres binaries after a major upgrade or its rollback, and
     /// sets data of another major version aside. The member keeps its own configuration files.
     private func change(to programs: PostgresPrograms) throws {
-        let (wanted, present) = (String(programs.major), try? DataDirectory.version(instance))
+        let (wanted, present) = (String(programs.major), try localVersion())
         if present ?? wanted == wanted, try DataDirectory.binaryVersion(instance) == wanted { return }
         let directory = try instance.find(programs)
         let previous = PreviousDataDirectory(instance: instance)
         try previous.finishMovingDataAside()
-        if let present, !Files.exists(instance.tornMarker) {
+        if let present, try !Files.isPresent(instance.tornMarker) {
             try previous.remove(version: present)
             try previous.moveDataAside()
         }
@@ -148,10 +149,14 @@ struct Clone {
 
     /// Whether the local data has another system identifier or major version than the cluster. The
     /// configuration files of such data must not be used for the clone.
-    private func isForeign(_ version: String) -> Bool {
-        guard (try? DataDirectory.version(instance)) == version else { return true }
+    private func isForeign(_ version: String) throws -> Bool {
+        guard try localVersion() == version else { return true }
         return (try? ControlData.read(instance).systemIdentifier).map { $0 != plan.systemIdentifier }
             ?? false
+    }
+
+    private func localVersion() throws -> String? {
+        try Files.ifPresent { () throws(SystemError) in try DataDirectory.version(instance) }
     }
 
     private func fetchLinkedSettings(areLinks: Bool) throws {
@@ -228,11 +233,11 @@ struct Clone {
     /// whole old directory is then kept instead.
     ///
     /// - Returns: false if saving failed, or if it is unknown which part of the WAL has diverged.
-    private func saveDiverged() -> Bool {
+    private func saveDiverged() throws -> Bool {
         if DataDirectory.isAbsent(instance) { return true }
         // The marker means that an earlier rewind or clone was interrupted. That attempt saved the WAL before
         // it changed the data.
-        if Files.exists(instance.tornMarker) { return true }
+        if try Files.isPresent(instance.tornMarker) { return true }
         guard plan.divergence != nil || plan.isStray else { return !isOnUnknownTimeline }
         do {
             let control = try ControlData.read(instance)
@@ -258,17 +263,24 @@ struct Clone {
         guard let history = plan.configuration.history, let control = try? ControlData.read(instance),
             control.systemIdentifier == plan.systemIdentifier
         else { return false }
-        let newest = (try? context.wal.forks(after: control))?.last?.child ?? control.timeline
-        return !history.contains(newest)
+        do {
+            return !history.contains(try context.wal.forks(after: control).last?.child ?? control.timeline)
+        } catch {
+            context.note("the old data directory will be kept, because its timeline can't be read: \(error)")
+            return true
+        }
     }
 
     /// Returns the range of diverged WAL in a data directory that somebody promoted by hand, which is the
     /// whole timeline that the promotion began.
     ///
     /// The result is nil if the current timeline has no history file. That is the case for a primary that was
-    /// started by hand on an old timeline, whose own WAL cannot be distinguished from the cluster's.
+    /// started by hand on an old timeline, whose own WAL cannot be distinguished from the cluster's. It is
+    /// nil too after a reset of the WAL, which then lacks changes that the data files have.
     private func divergenceOfManualPromotion(_ control: ControlData) throws -> WALDivergence? {
-        guard let branch = context.wal.history(control.timeline)?.branches.last else { return nil }
+        guard let branch = try context.wal.history(control.timeline)?.branches.last,
+            try context.wal.origin(segmentBytes: control.segmentBytes) ?? .zero <= branch.left
+        else { return nil }
         let newest =
             try Files.list(context.wal.path)
             .compactMap { WALNames.segment($0, segmentBytes: control.segmentBytes) }
@@ -333,7 +345,7 @@ struct Clone {
         for bytes: UInt64, in parent: String, _ version: String, reusing restorer: RepositoryClone?,
         checksSource: Bool
     ) throws {
-        let walPath = WALStorage(instance: instance).wanted
+        let walPath = try WALStorage(instance: instance).wanted
         // WAL that filled the disk last time counts for one attempt only: the source may write less later.
         let walBytes = context.verified.takeCloneWAL()
         let needed = bytes + Self.spareBytes + (walPath == nil ? walBytes : 0)
@@ -361,13 +373,13 @@ struct Clone {
             )
         }
         let previous = PreviousDataDirectory(instance: instance)
-        let isWhole = !DataDirectory.isAbsent(instance) && !Files.exists(instance.tornMarker)
+        let isWhole = try !DataDirectory.isAbsent(instance) && !Files.isPresent(instance.tornMarker)
         func requireRoomInItsPlace() throws {
             if isWhole, let error = try shortage(withoutData: true) { throw error }
         }
-        if !previous.exists { try requireRoomInItsPlace() }
+        if try !previous.exists { try requireRoomInItsPlace() }
         // A restore from the repository that fails falls back to a base backup of the damaged source.
-        if checksSource || plan.isSourceDamaged, isWhole || previous.exists {
+        if checksSource || plan.isSourceDamaged, try isWhole || previous.exists {
             try baseBackup.requireUndamagedSource()
         }
         context.note(

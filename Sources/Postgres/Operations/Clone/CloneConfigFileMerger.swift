@@ -25,7 +25,7 @@ struct CloneConfigFileMerger {
                 try replace($0, from: backup)
             }
         }
-        func isMissing(_ name: String) -> Bool { !Files.exists(instance.data(name)) }
+        func isMissing(_ name: String) -> Bool { Files.isMissing(instance.data(name)) }
         _ = try bring { name in isMissing(name) && Self.certificates.contains(where: name.hasSuffix) }
         guard let reason = isForeign ? "it was written for another cluster or another major version" : refusal
         else { return [] }
@@ -62,8 +62,8 @@ struct CloneConfigFileMerger {
     private func replace(_ name: String, from backup: String) throws -> String? {
         let path = instance.data(name)
         var aside: String?
-        if Files.exists(path), !(name.hasPrefix("matriarch") && name.hasSuffix(".conf")) {
-            let unused = Files.unusedName(path + Self.asideSuffix)
+        if try Files.isPresent(path), !(name.hasPrefix("matriarch") && name.hasSuffix(".conf")) {
+            let unused = try Files.unusedName(path + Self.asideSuffix)
             try Files.move(path, to: unused)
             aside = String(unused.dropFirst(instance.dataDirectory.count + 1))
         }
@@ -77,12 +77,12 @@ struct CloneConfigFileMerger {
     /// missing, so the kept files are copied back.
     func recoverKept() throws {
         let kept = instance.keptDirectory
-        guard Files.exists(kept + "/PG_VERSION") else { return }
-        if DataDirectory.isAbsent(instance) || Files.exists(instance.tornMarker) {
+        guard try Files.isPresent(kept + "/PG_VERSION") else { return }
+        if try DataDirectory.isAbsent(instance) || Files.isPresent(instance.tornMarker) {
             try Files.replaceDurably(instance.tornMarker, [])
             try Files.makeDirectory(instance.dataDirectory)
             for name in try Files.list(kept) where WALNames.timeline(ofSegment: name) == nil {
-                if Files.target(of: instance.data(name)) != nil { continue }
+                if try Files.targetIfLink(instance.data(name)) != nil { continue }
                 try Files.replaceDurably(
                     instance.data(name), try Files.readAll("\(kept)/\(name)", limit: 1 << 20))
             }

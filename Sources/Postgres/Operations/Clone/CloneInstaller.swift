@@ -11,12 +11,12 @@ struct CloneInstaller {
     /// The directory that receives the WAL of the base backup if this member keeps its WAL outside the data
     /// directory. It is nil if the WAL goes into the backup's own `pg_wal`.
     var walStaging: String? {
-        WALStorage(instance: instance).wanted.map { "\($0)/\(WALStorage.stagingName)" }
+        get throws { try WALStorage(instance: instance).wanted.map { "\($0)/\(WALStorage.stagingName)" } }
     }
 
     func removeUnfinished(_ spaces: [Tablespace]) throws {
         try Files.removeTree(instance.unfinishedDirectory)
-        if let walStaging { try Files.removeTree(walStaging) }
+        if let walStaging = try walStaging { try Files.removeTree(walStaging) }
         for space in spaces { try Files.removeTree(space.staging) }
     }
 
@@ -26,7 +26,7 @@ struct CloneInstaller {
     ///   another major version.
     func install(_ spaces: [Tablespace], _ version: String, isForeign: Bool) throws {
         let isAbsent = DataDirectory.isAbsent(instance)
-        let isWorthless = isAbsent || Files.exists(instance.tornMarker)
+        let isWorthless = try isAbsent || Files.isPresent(instance.tornMarker)
         DamageRecord.change(instance) { $0 = DamageRecord(isCloneUnchecked: true) }
         try ReplayPause(instance: instance).forget()
         for space in spaces {
@@ -35,11 +35,11 @@ struct CloneInstaller {
         }
         // If `previousDirectory` exists already, the current data is an earlier clone that was never
         // confirmed to be valid. The older data is kept, and the current data is discarded.
-        if !isWorthless, !Files.exists(instance.previousDirectory) {
+        if !isWorthless, try !Files.isPresent(instance.previousDirectory) {
             try PreviousDataDirectory(instance: instance).moveDataAside()
         }
         for space in try Tablespace.linked(from: instance.previousDirectory)
-        where Files.exists(space.previous) {
+        where try Files.isPresent(space.previous) {
             try space.relink(in: instance.previousDirectory, to: space.previous)
         }
         try isAbsent ? installAsNewDataDirectory() : installAmongOwnFiles(isForeign: isForeign)
@@ -50,7 +50,7 @@ struct CloneInstaller {
     /// Installs a member's first clone by renaming the whole backup to the data directory. The member thus
     /// gets the source's configuration files too.
     private func installAsNewDataDirectory() throws {
-        if let staging = walStaging, let path = instance.walDirectory {
+        if let staging = try walStaging, let path = instance.walDirectory {
             try PostgresFiles.move("pg_wal", from: staging, to: path)
             try Files.replaceLink(instance.unfinishedDirectory + "/pg_wal", to: path)
         }
@@ -77,7 +77,7 @@ struct CloneInstaller {
     /// Marks the data directory as torn, which means that its content is incomplete. While the marker exists,
     /// the agent does not start Postgres in the directory.
     func markTorn() throws {
-        if !Files.exists(instance.tornMarker) { try Files.replaceDurably(instance.tornMarker, []) }
+        if try !Files.isPresent(instance.tornMarker) { try Files.replaceDurably(instance.tornMarker, []) }
     }
 
     /// Removes Postgres's files from the data directory. The caller must have called `markTorn` first.

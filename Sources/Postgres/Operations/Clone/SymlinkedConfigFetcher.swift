@@ -20,7 +20,7 @@ struct SymlinkedConfigFetcher {
             // member, and were removed from the backup on purpose.
             guard path != ManagedSettings.fileName else { return [] }
             fetched += try fetchFile(path)
-            return try Files.exists("\(backup)/\(path)") ? SettingLine.all(in: "\(backup)/\(path)") : []
+            return try Files.isPresent("\(backup)/\(path)") ? SettingLine.all(in: "\(backup)/\(path)") : []
         }
         for main in ["postgresql.conf", "postgresql.auto.conf"] {
             let all = try SettingLine.flattened(try lines(of: main), of: main) { (include: SettingInclude) in
@@ -41,7 +41,7 @@ struct SymlinkedConfigFetcher {
 
     private func fetchFile(_ path: String) throws -> [String] {
         let file = "\(backup)/\(path)"
-        guard !Files.exists(file), let bytes = try Self.bytes(of: path, at: source) else { return [] }
+        guard try !Files.isPresent(file), let bytes = try Self.bytes(of: path, at: source) else { return [] }
         try Files.makeDirectories(Files.directory(of: file), mode: 0o700)
         try Files.replaceDurably(file, bytes)
         return [path]

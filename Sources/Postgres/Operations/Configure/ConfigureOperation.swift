@@ -36,6 +36,7 @@ struct ConfigureOperation {
             let lsn = try SyncCommitEnforcer(context: context).reconcilePrimary(configuration, session)
             try AccessFileGenerator.finish(configuration, in: context)
             try RoleReconciler(context: context).reconcileRoles(session, configuration)
+            try PhysicalSlots(context: context).endStreamsOfFormerCopies(session, configuration)
             tryToReconcileSlots(session, configuration.slots, in: context)
             try SlotCopies(context: context).releaseSlotCopies(session)
             attempt(orWarn: "the SQL functions for applications (schema matriarch) can't be created") {

@@ -18,7 +18,7 @@ struct Rewind {
     func run() throws {
         try context.requireStopped(doing)
         try UnconnectableStandby(instance: instance).forget()
-        if Files.exists(instance.tornMarker) {
+        if try Files.isPresent(instance.tornMarker) {
             throw PermanentFailure("\(doing): an earlier rewind was interrupted")
         }
         let lock = try Files.lockDirectory(instance.dataDirectory)
@@ -225,8 +225,8 @@ struct Rewind {
         }
         // Timeline 1 has no history file. The source can still be on timeline 1, when an adopted standby that
         // had been promoted is rewound.
-        let history = context.wal.history(plan.source.timeline)
-        guard let label = try? Files.readText(instance.data("backup_label")),
+        let history = try context.wal.history(plan.source.timeline)
+        guard let label = try Files.readTextIfPresent(instance.data("backup_label")),
             let match = label.firstMatch(of: #/START WAL LOCATION: ([0-9A-F]+\/[0-9A-F]+)/#),
             let start = LSN(String(match.1)), history != nil || plan.source.timeline == 1
         else {
@@ -244,7 +244,7 @@ struct Rewind {
             let timeline =
                 history?.timeline(of: number, segmentBytes: size, newest: plan.source.timeline) ?? 1
             let name = WALNames.segment(LSN(number * size), timeline: timeline, segmentBytes: size)
-            if Files.exists("\(context.wal.path)/\(name)") { continue }
+            if try Files.isPresent("\(context.wal.path)/\(name)") { continue }
             context.tell(
                 .progress("\(((last + 1 - min(number, last)) * size).byteSize) of WAL are left to fetch"))
             // A segment written since the rewind began is fetched only from the primary, because the other

@@ -50,7 +50,7 @@ package struct RewindTarget {
         let version = try DataDirectory.version(instance)
         let links = try PostgresFiles.names(in: instance.data("pg_tblspc"), as: "pg_tblspc").compactMap {
             oid in
-            Files.target(of: instance.data("pg_tblspc/" + oid)).map { (oid: oid, target: $0) }
+            try Files.targetIfLink(instance.data("pg_tblspc/" + oid)).map { (oid: oid, target: $0) }
         }
         let spaces = links.map { link in
             let isAbsolute = link.target.hasPrefix("/")
@@ -68,7 +68,9 @@ package struct RewindTarget {
             try Tablespace.moveContents(of: space.rewinding, to: space.path, version: version)
             try Files.removeTree(space.rewinding)
             // pg_rewind removes the link of a tablespace that the source does not have.
-            if Files.exists("\(path)/pg_tblspc/\(space.oid)") { try space.relink(in: path, to: link.target) }
+            if try Files.isPresent("\(path)/pg_tblspc/\(space.oid)") {
+                try space.relink(in: path, to: link.target)
+            }
         }
         try PostgresFiles.move(from: path, to: instance.dataDirectory)
     }

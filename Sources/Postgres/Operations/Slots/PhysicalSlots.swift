@@ -34,6 +34,24 @@ struct PhysicalSlots {
         for name in wanted where !present.contains(name) { try create(session, name) }
     }
 
+    /// Ends the streams that hold a member's slot under the name of an earlier incarnation. Such a stream
+    /// comes from the machine that the member has left, and would keep its new machine from streaming.
+    func endStreamsOfFormerCopies(_ session: Connection, _ configuration: ManagedConfiguration) throws {
+        guard !configuration.copyNames.isEmpty else { return }
+        let statement = """
+            select pg_terminate_backend(pid) from pg_stat_replication
+            join pg_replication_slots on active_pid = pid
+            where slot_name = any (string_to_array($1, ' ')) and starts_with(application_name, $2)
+              and not exists (select from string_to_table($3, ' ') name
+                              where starts_with(application_name || ':', name || ':'))
+            """
+        let values = [
+            configuration.slots.joined(separator: " "), Member.synchronousPrefix,
+            configuration.copyNames.joined(separator: " "),
+        ]
+        _ = try session.query(statement, values, until: context.deadline)
+    }
+
     func maintainPhysical(_ session: Connection, _ goals: [PhysicalSlotTarget]) throws {
         let slots = try ownSlots(session)
         for goal in goals {

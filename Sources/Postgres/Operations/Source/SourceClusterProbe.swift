@@ -22,7 +22,7 @@ struct SourceClusterProbe {
         let local = follows ? context.statusQuery.look().flatMap { $0.state == .standby ? $0 : nil } : nil
         view.own = local?.position
         view.ownForks =
-            view.own.flatMap { context.wal.history($0.timeline)?.forks(leadingTo: $0.timeline) } ?? []
+            try view.own.flatMap { try context.wal.history($0.timeline)?.forks(leadingTo: $0.timeline) } ?? []
         view.hostsWithoutSlot = plan.hostsWithoutSlot
         let answers = askHosts(plan.purpose == .partner ? try primaries(&view) : plan.hosts, &view)
         let best = answers.last

@@ -38,7 +38,7 @@ struct CompareWAL {
         -> WALComparison
     {
         let size = try ControlData.read(context.instance).segmentBytes
-        let ours = context.wal.history(own.timeline) ?? TimelineHistory(parsing: "")
+        let ours = try context.wal.history(own.timeline) ?? TimelineHistory(parsing: "")
         let end = answer.server.position
         var unused: Connection? = answer.session
         func theirBytes(_ range: Range<UInt64>) throws -> [UInt8]? {
@@ -75,7 +75,7 @@ struct CompareWAL {
         let timeline = history.timeline(of: number, segmentBytes: size, newest: own.timeline)
         let name = WALNames.segment(LSN(number * size), timeline: timeline, segmentBytes: size)
         let path = "\(context.wal.path)/\(name)"
-        guard Files.exists(path) else { return nil }
+        guard try Files.isPresent(path) else { return nil }
         // After a WAL switch, the rest of a segment is zeros, which would match any other history. So at a
         // segment boundary the comparison stops at the end of the segment's last record.
         let files = WALEndFinder(wal: context.wal, timeline: timeline, segmentBytes: size)

@@ -71,7 +71,7 @@ struct FetchWAL {
         let room = min(Self.roundBytes, try Files.freeBytes(at: context.wal.path) / 4)
         let first = plan.end.lsn.bytes / size
         let end = isArchived ? plan.oldest.bytes / size + 1 : (plan.newest ?? .zero).bytes / size
-        let history = context.wal.history(plan.source.timeline) ?? TimelineHistory(parsing: "")
+        let history = try context.wal.history(plan.source.timeline) ?? TimelineHistory(parsing: "")
         return (first..<max(first, min(end, first + 1 + max(1, room / size)))).map { number in
             let owner = history.timeline(of: number, segmentBytes: size, newest: plan.source.timeline)
             return WALNames.segment(LSN(number * size), timeline: owner, segmentBytes: size)

@@ -24,13 +24,8 @@ struct FollowUpstreamOperation {
         try removePartialRecord(in: context)
         let postmaster = try RunningStandby(context: context).standbyPostmaster(
             "following \(upstream.member)")
-        let removed = try context.wal.removeHistories { $0 > upstream.timeline }
-        if !removed.isEmpty {
-            context.note(
-                "removed the history files of timelines after \(upstream.timeline) from the local "
-                    + "pg_wal, so that this standby follows the upstream server's timeline")
-        }
-        let before = try? Files.readText(context.gate.serviceFile)
+        context.noteSetAside(try context.wal.setHistoriesAside { $0 > upstream.timeline })
+        let before = try Files.readTextIfPresent(context.gate.serviceFile)
         // Clients of a new primary wait while its standbys create the first segment of the new timeline. That
         // segment is created faster as a sparse file, with `wal_init_zero` off.
         let isSparse =
@@ -140,13 +135,13 @@ struct FollowUpstreamOperation {
     private func removePartialRecord(in context: OperationContext) throws {
         guard let report = try awaitReplay(in: context), report.state == .standby, report.hasReplayedAll,
             // If the standby refuses connections, the report cannot show whether it has a partial record.
-            report.begunRecordEnd != nil || UnconnectableStandby(instance: context.instance).end != nil,
+            try report.begunRecordEnd != nil || UnconnectableStandby(instance: context.instance).end != nil,
             let settled = report.finalWALPosition, settled.timeline < upstream.timeline,
             let whole = report.replayed
         else { return }
         let control = try ControlData.read(context.instance)
         let end = WALPosition(timeline: settled.timeline, lsn: whole)
-        guard let begun = PartialWALRecord(at: end, in: context.wal, segmentBytes: control.segmentBytes)
+        guard let begun = try PartialWALRecord(at: end, in: context.wal, segmentBytes: control.segmentBytes)
         else {
             return
         }

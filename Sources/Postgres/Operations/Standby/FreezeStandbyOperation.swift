@@ -8,7 +8,7 @@ struct FreezeStandbyOperation {
     func run(in context: OperationContext) throws {
         // If the walreceiver's service file is already gone (the gate is shut), the standby receives no WAL
         // anyway. The purpose of this freeze is then to terminate sessions that block replay.
-        let wasShut = !context.gate.hasService
+        let wasShut = context.gate.isShut
         try context.gate.shut()
         if try context.guardEndpoint.state().postmaster == nil { return try context.gate.closeSettings() }
         let standby = RunningStandby(context: context)
@@ -34,9 +34,7 @@ struct FreezeStandbyOperation {
     /// stops Postgres, reads the position from the control file, and starts Postgres again.
     private func readWALEnd(in context: OperationContext) throws {
         try Shutdown(context: context).stop(Shutdown.restartTimeout)
-        let closed = UnconnectableStandby(instance: context.instance)
-        let found = Result { try closed.read() }
-        if case .success(let end) = found { try closed.note(end) }
+        let found = Result { try UnconnectableStandby(instance: context.instance).note(context.cancellation) }
         try PostmasterLauncher(context: context).startAgain()
         let end = try found.get()
         context.note("this standby refuses connections until it receives more WAL; its WAL ends at \(end)")

@@ -40,7 +40,7 @@ struct Promote {
         // such interval while Postgres sleeps between attempts to get WAL.
         if try context.gate.retryQuickly() { try Postmaster.find(context.instance)?.signal(SIGHUP) }
         let report = settledReport(in: context)
-        if report.state == .standby, UnconnectableStandby(instance: context.instance).end != nil,
+        if report.state == .standby, try UnconnectableStandby(instance: context.instance).end != nil,
             !context.acceptsSessions()
         {
             return try promoteBySignal(doing, in: context)
@@ -54,6 +54,7 @@ struct Promote {
                 doing,
                 "Postgres is not ready for promotion: it must be a standby that has stopped receiving WAL "
                     + "and has found the end of its WAL (current state: \(report.state.rawValue))"
+                    + (report.error.map { ": " + $0 } ?? "")
             )
         }
         try context.wal.reserve(plan.timeline, from: end.timeline)
@@ -78,7 +79,7 @@ struct Promote {
         -> PostgresOutcome.Result
     {
         let instance = context.instance
-        guard let end = UnconnectableStandby(instance: instance).end else {
+        guard let end = try UnconnectableStandby(instance: instance).end else {
             throw PermanentFailure("\(doing): the end of the local WAL is not known")
         }
         try context.wal.reserve(plan.timeline, from: end.timeline)
@@ -96,7 +97,7 @@ struct Promote {
         try Files.replaceDurably(instance.data("promote"), [])
         try postmaster.signal(SIGUSR1)
         let limit = Deadline.after(Self.promotionTimeout)
-        while Files.exists(instance.standbySignal) || !context.acceptsSessions() {
+        while try Files.isPresent(instance.standbySignal) || !context.acceptsSessions() {
             try context.cancellation.check(doing)
             guard postmaster.isRunning, !limit.isPast else {
                 throw PostgresError.refused(doing, "Postgres did not become a primary")
@@ -154,8 +155,8 @@ struct Promote {
         if isPromoted == nil { throw PostgresError(.timedOut, doing) }
     }
 
-    /// Returns the result of a completed promotion: the timeline that the server is on, and the LSN at which
-    /// that timeline began. The LSN comes from the history file that Postgres wrote.
+    /// Returns the result of a completed promotion: the switch to the timeline that the server is on, from
+    /// the history file that Postgres wrote.
     private func promoted(_ session: Connection, in context: OperationContext) throws
         -> PostgresOutcome.Result
     {
@@ -167,10 +168,10 @@ struct Promote {
             throw PostgresError.refused(
                 "promoting", "Postgres did not report its new timeline after the promotion")
         }
-        guard let start = context.wal.history(timeline)?.start else {
+        guard let fork = try context.wal.recentForks(leadingTo: timeline)?.last else {
             throw PostgresError.refused(
                 "promoting", "the timeline history file \(WALNames.history(timeline)) is missing")
         }
-        return .promoted(timeline: timeline, switchLSN: start)
+        return .promoted(fork)
     }
 }

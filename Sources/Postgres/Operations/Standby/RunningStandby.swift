@@ -25,7 +25,7 @@ struct RunningStandby {
             throw PostgresError.refused(
                 doing, "the expected postmaster (process \(pid)) is not running in \(instance.dataDirectory)")
         }
-        guard Files.exists(instance.standbySignal) else {
+        guard try Files.isPresent(instance.standbySignal) else {
             throw PostgresError.refused(
                 doing, "this member's own Postgres runs as a primary, not as a standby")
         }

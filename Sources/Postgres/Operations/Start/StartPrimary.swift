@@ -10,7 +10,7 @@ struct StartPrimary {
         let instance = context.instance
         let state = try context.guardEndpoint.state()
         if state.postmaster != nil {
-            guard !Files.exists(instance.standbySignal) else {
+            guard try !Files.isPresent(instance.standbySignal) else {
                 throw PostgresError.refused("starting the primary", "Postgres runs as a standby")
             }
             return
@@ -23,13 +23,15 @@ struct StartPrimary {
         }
         try context.requireNoOtherPostmaster("starting the primary")
         try DataDirectory.checkForStart(instance)
+        if !configuration.slots.isEmpty { try checkWAL(in: context) }
         try context.gate.close()
         try UnconnectableStandby(instance: instance).forget()
         try PostmasterLauncher(context: context).prepareStart(configuration)
         for name in ["standby.signal", "recovery.signal"] { try Files.removeDurably(instance.data(name)) }
         // The saved access rules of an adopted data directory are removed now. Other members may clone this
         // primary once it runs, and the clones must not contain those files.
-        for path in PostgresInstance.adoptedAccessFiles(in: instance.dataDirectory) where Files.exists(path) {
+        for path in PostgresInstance.adoptedAccessFiles(in: instance.dataDirectory)
+        where try Files.isPresent(path) {
             try Files.removeDurably(path)
         }
         try Files.removeDurably(instance.adoptedMarker)
@@ -37,5 +39,15 @@ struct StartPrimary {
         // The data now belongs to the cluster. With the marker, a later bootstrap would take the data for the
         // leftover of a failed attempt.
         try Files.removeDurably(instance.bootstrapMarker)
+    }
+
+    /// Throws if crash recovery would take a damaged record for the end of the WAL. Postgres would then drop
+    /// the later commits, which the standbys have, and write other WAL in their place.
+    private func checkWAL(in context: OperationContext) throws {
+        let control = try ControlData.read(context.instance)
+        guard control.state != .shutDown,
+            let damage = try context.wal.unreplayable(after: control, cancellation: context.cancellation)
+        else { return }
+        throw PermanentFailure("\(damage)")
     }
 }

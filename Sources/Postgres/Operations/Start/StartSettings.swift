@@ -26,7 +26,7 @@ struct StartSettings {
         // This call also makes Postgres validate all configuration files. The size settings can then be
         // parsed from the files directly, without running `postgres -C` for each setting.
         let level = try settingAtStart("wal_level")
-        let hold = control == nil ? [] : ReplayPause(instance: instance).startSettings
+        let hold = try control == nil ? [] : ReplayPause(instance: instance).startSettings
         return try startSizes(standbyAfter: control) + (level == "logical" ? [] : walLevel()) + hold
     }
 

@@ -9,14 +9,14 @@ struct StartStandby {
     func run(in context: OperationContext) throws {
         let instance = context.instance
         if try context.guardEndpoint.state().postmaster != nil {
-            guard Files.exists(instance.standbySignal) else {
+            guard try Files.isPresent(instance.standbySignal) else {
                 throw PostgresError.refused("starting the standby", "Postgres runs as a primary")
             }
             return
         }
         try context.requireNoOtherPostmaster("starting the standby")
         try DataDirectory.checkForStart(instance)
-        if configuration.isKnownStandby, !Files.exists(instance.standbySignal) {
+        if configuration.isKnownStandby, try !Files.isPresent(instance.standbySignal) {
             throw PermanentFailure(
                 "standby.signal is gone from this standby's data directory, so Postgres may have run as a "
                     + "primary. Possible causes: somebody promoted Postgres by hand, or removed the file")
@@ -31,22 +31,36 @@ struct StartStandby {
         // needs to know about that data's history.
         try Files.removeDurably(instance.adoptedMarker)
         try PostmasterLauncher(context: context).prepareStart(configuration)
-        let control = try ControlData.read(instance)
+        var control = try ControlData.read(instance)
+        if control.isWALMinimal, try context.wal.origin(segmentBytes: control.segmentBytes) != nil {
+            control = try raiseWALLevel(of: instance)
+        }
         try UnreplayedWAL(context: context, control: control).cut(past: configuration.forksToCut)
-        let removed = try context.wal.sanitize(
+        let hidden = try context.wal.sanitize(
             for: control, limit: configuration.timeline, history: configuration.history,
             abandoned: configuration.abandonedTimelines)
-        if !removed.isEmpty {
-            context.note(
-                "removed history files of timelines that this standby must not follow: "
-                    + removed.map(WALNames.history).joined(separator: ", ")
-            )
-        }
+        context.noteSetAside(hidden)
         if !control.wasRecovering {
             try SlotCopyLoader(context: context).adoptOwnSlots()
             LeftoverWALArchiver(context: context).noteLeftovers()
         }
         try SlotCopyLoader(context: context).prepareSlotCopies()
         try PostmasterLauncher(context: context).start(after: control)
+    }
+
+    /// Lets data whose WAL was reset start as a standby (docs/internals/wal.md: Reset WAL). Only a server
+    /// that is not in recovery writes its `wal_level` to the control file, and single-user mode takes no
+    /// clients.
+    private func raiseWALLevel(of instance: PostgresInstance) throws -> ControlData {
+        try Files.removeDurably(instance.standbySignal)
+        let run = Result {
+            try TemporaryPostgresServer.runInSingleUserMode(instance, "", [("wal_level", "replica")])
+        }
+        try Files.replaceDurably(instance.standbySignal, [])
+        guard try run.get().isSuccess else {
+            throw PostgresError.refused(
+                "starting Postgres after pg_resetwal", PostgresInstance.errorLines(try run.get().error))
+        }
+        return try ControlData.read(instance)
     }
 }

@@ -50,7 +50,7 @@ private struct FileInspection {
         }
         do {
             try storage.check()
-            if storage.isMoveDue {
+            if try storage.isMoveDue {
                 warn(
                     "the WAL has not been moved to the configured wal_directory: `matriarch events` shows "
                         + "the cause",

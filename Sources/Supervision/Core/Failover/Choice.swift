@@ -19,11 +19,15 @@ extension Node {
     /// Returns the members that have stopped replication and reported the end of their WAL, each with that
     /// position. A member is left out if its data is not valid, or if its WAL is not part of the cluster's
     /// current timeline history.
-    func frozenPositions(_ document: ClusterDocument, _ promotion: PromotionProgress) -> [(
-        MemberID, WALPosition
-    )] {
+    ///
+    /// - Parameter areReset: whether to return the members whose WAL was reset, instead of the others.
+    func frozenPositions(_ document: ClusterDocument, _ promotion: PromotionProgress, areReset: Bool = false)
+        -> [(MemberID, WALPosition)]
+    {
         promotion.answers.compactMap { line -> (MemberID, WALPosition)? in
-            guard case .frozen(let position) = line.answer.verdict, line.answer.dataState == .valid else {
+            guard case .frozen(let position) = line.answer.verdict, line.answer.dataState == .valid,
+                (line.answer.isReset == true) == areReset
+            else {
                 return nil
             }
             return document.counts(position, of: line.member) ? (line.member, position) : nil
@@ -120,28 +124,38 @@ extension Node {
         return .promote(eligible.member)
     }
 
-    /// Returns the members of `frozenPositions` whose WAL the failover may continue.
+    /// Returns the frozen members whose WAL the failover may continue.
+    ///
+    /// WAL that was reset is continued only if the cluster has no other data member, or if an operator has
+    /// forced the failover and has named that member or has no other.
     ///
     /// With asynchronous replication, an unfinished promotion may have chosen its member while a member with
-    /// more WAL was unreachable. If the other member is back, and continuing would lose more than
-    /// `maximum_lag_on_failover`, the member of the unfinished promotion is left out. No client has written
-    /// on its timeline, so nothing is lost by that.
-    ///
-    /// That member stays in the list if no other can take over, so that the failover reports its lag. This
-    /// includes a successor that has handed the leadership back, as a member that runs Matriarch 0.5 does.
+    /// more WAL was unreachable. No client has written on its timeline, so its member ranks by the position
+    /// at which the promotion began. It can't fetch WAL either, so it is left out if another member can take
+    /// over with more.
     func usablePositions(
         _ document: ClusterDocument, _ promotion: PromotionProgress, _ override: OperatorOverride?
     ) -> [(MemberID, WALPosition)] {
         let frozen = frozenPositions(document, promotion)
+        let chosenDespiteReset = frozenPositions(document, promotion, areReset: true).filter { member, _ in
+            !document.hasData(besides: member)
+                || override.map { $0.target == member || frozen.isEmpty } == true
+        }
+        if !chosenDespiteReset.isEmpty { return chosenDespiteReset }
         let others = frozen.filter { !document.isOnUnconfirmedTimeline($1, of: $0) }
-        guard !document.durability.isQuorum,
-            let (_, begun) = frozen.first(where: { document.isOnUnconfirmedTimeline($1, of: $0) }),
-            others.contains(where: { $1.lsn > begun.lsn }),
-            begun.lsn.behind(furthestKnown(begun, document, promotion).lsn) > document.maximumLagOnFailover
+        guard !document.durability.isQuorum, others.count < frozen.count,
+            let begun = document.currentLineage?.start
         else { return frozen }
         let able = others.filter { isEligible($0.0, document, promotion, override) }
         guard let next = successor(among: able, document, promotion)?.member else { return frozen }
-        return override == nil && wasRecentlyOfferedLeadership(next) ? frozen : others
+        // An agent of release 0.6 hands the leadership back, because it ranks the unfinished promotion first.
+        if override == nil, wasRecentlyOfferedLeadership(next), membersOfLastRelease.contains(next) {
+            return frozen
+        }
+        let lagsTooMuch =
+            begun.lsn.behind(furthestKnown(begun, document, promotion).lsn) > document.maximumLagOnFailover
+        return (lagsTooMuch ? others : able).contains { document.isFresher($1, than: begun) }
+            ? others : frozen
     }
 
     /// Returns the member of `frozen` that has the most WAL, or nil if the list is empty. `isPreferred`
@@ -206,8 +220,8 @@ extension Node {
 
     /// Returns the message for operators when none of the members that have answered can be promoted.
     private func nobodyMayLead(_ frozen: [MemberID], _ promotion: PromotionProgress) -> String {
-        let barred = frozen.compactMap { member in
-            promotion.answer(of: member)?.unpromotable.map { "\(member): \($0)" }
+        let barred = promotion.answers.compactMap { member, answer in
+            (frozen.contains(member) ? answer.unpromotable : answer.flaw).map { "\(member): \($0)" }
         }
         let why = barred.isEmpty ? "" : " (\(barred.joined(separator: "; ")))"
         return
@@ -343,9 +357,8 @@ extension Node {
         // The positions that members remember of the last primary count even if that primary has answered
         // itself. It reports no position if its data is not valid, and it reports too little WAL if its data
         // directory was restored to an older state.
-        for line in promotion.answers {
-            guard let position = line.answer.lastPrimary, document.historyRelation(of: position) == .current
-            else { continue }
+        for position in promotion.answers.flatMap({ [$0.answer.lastPrimary, $0.answer.unreplayableUpTo] }) {
+            guard let position, document.historyRelation(of: position) == .current else { continue }
             // The LSNs are compared too, because a position on the timeline of an unfinished promotion is
             // "fresher" than all of the primary's WAL, however much of that WAL it lacks.
             if document.isFresher(position, than: known) || position.lsn > known.lsn { known = position }

@@ -107,6 +107,7 @@ extension Node {
     /// expire. The boot wait does not prevent a member from resuming its own role as primary.
     var unfitToTakeOver: CodedReason? {
         if let unfitAnywhere { return unfitAnywhere }
+        if document?.isReset(postgres.report) == true { return "\(ClusterDocument.resetText)" }
         if let dataRefusal { return "\(dataRefusal)" }
         if postgres.state == .standby, let why = postgresRefusal {
             return CodedReason(isKeptBehind ? .keptBehind : .other, why)

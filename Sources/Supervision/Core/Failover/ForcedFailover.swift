@@ -140,7 +140,7 @@ extension Node {
     /// member is excluded only by its tags, the message suggests naming that member with `--to`.
     private func barredText(_ wanted: MemberID?, _ reason: String) -> String {
         guard let document, let promotion = leadership?.promotion else { return reason }
-        let here = frozenPositions(document, promotion).map(\.0)
+        let here = [false, true].flatMap { frozenPositions(document, promotion, areReset: $0) }.map(\.0)
         if let wanted, !here.contains(wanted) { return "\(wanted) is not reachable, or holds no valid data" }
         let barred = here.filter { document.member($0)?.neverLeads == true && document.voters.contains($0) }
         guard wanted == nil, let first = barred.first else { return reason }
@@ -154,8 +154,8 @@ extension Node {
     /// responding members lack, and how many seconds ago each missing member was last heard.
     private func knownLoss(_ document: ClusterDocument, _ override: OperatorOverride) -> [String] {
         guard let promotion = leadership?.promotion else { return [] }
-        let here = frozenPositions(document, promotion)
         let usable = usablePositions(document, promotion, override)
+        let here = frozenPositions(document, promotion) + frozenPositions(document, promotion, areReset: true)
         guard let best = document.freshest(of: usable) else { return [] }
         let known = furthestKnown(best.position, document, promotion)
         let away = document.members.map(\.id).filter { member in
@@ -165,7 +165,14 @@ extension Node {
         // member.
         let held = document.freshest(of: usable.filter { !promotion.pulled.contains($0.0) }) ?? best
         let unfetched = usable.filter { document.isFresher($0.1, than: held.position) }
-        return lossText(held: held, known: known, away: away, document)
+        let flaws = promotion.answers.compactMap { member, answer in answer.flaw.map { "\(member): \($0)" } }
+        if promotion.answer(of: best.member)?.isReset == true {
+            return flaws + [
+                "the data of \(best.member) may be inconsistent, and how many writes it lacks is not known. "
+                    + "The other members keep their data until you run `matriarch reinit` for them"
+            ]
+        }
+        return flaws + lossText(held: held, known: known, away: away, document)
             + unfetched.map { "\($0.0) has WAL up to \($0.1), which \(me) could not fetch" }
     }
 

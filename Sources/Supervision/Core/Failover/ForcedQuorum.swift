@@ -169,15 +169,8 @@ extension Node {
     /// Returns those of `members` with whose data the cluster should continue. These are the members whose
     /// WAL is on a later timeline than the document knows, or else those whose WAL is part of the history.
     private func holders(among members: [MemberID], _ document: ClusterDocument) -> [MemberID] {
-        let later = document.beyondRecord(among: positions(of: members)).map(\.0).filter(canRecordOwnHistory)
+        let later = document.beyondRecord(among: positions(of: members)).map(\.0).filter(isFit)
         return later.isEmpty ? members.filter { holdsValidData($0) && isPartOfHistory($0, document) } : later
-    }
-
-    /// Whether `member` can be promoted with WAL that is outside the recorded history. An agent of an earlier
-    /// release can't.
-    private func canRecordOwnHistory(_ member: MemberID) -> Bool {
-        isFit(member)
-            && (member == me || peers.report(of: member)?.report.agentVersion == settings.agentVersion)
     }
 
     /// Returns the WAL positions of those of `members` that have valid data, the highest timeline first.
@@ -207,7 +200,7 @@ extension Node {
         // Diverged WAL is the last resort.
         let usable =
             holders(among: heard, document).isEmpty
-            ? positions(of: there.map(\.id)).map(\.0).filter(canRecordOwnHistory)
+            ? positions(of: there.map(\.id)).map(\.0).filter(isFit)
             : holders(among: there.map(\.id), document)
         let whole = usable.compactMap(document.member)
         let willing = whole.filter { !$0.neverLeads }

@@ -40,7 +40,8 @@ extension Rule {
             + "standby's WAL ends.",
         applies: { node in
             node.postgres.state == .standby && node.postgres.report?.gate == .closed
-                && (node.postgres.report?.finalWALPosition == nil || node.awaitsReplay)
+                && (node.postgres.report?.finalWALPosition == nil || node.awaitsReplay
+                    || node.needsReplayAsProof)
                 && node.postgres.report?.isReplayHeldUp == true
                 && node.fence.armedEpoch == nil && node.mayTry(.freeze)
         },
@@ -87,6 +88,14 @@ extension FreezeAnswer {
         endInFiles = end
         unpromotable = unpromotable ?? "it is still replaying its WAL"
     }
+
+    /// What the member has found wrong with its WAL, for a message; nil if it has found nothing.
+    var flaw: String? {
+        if isReset == true { return ClusterDocument.resetText }
+        return unreplayableUpTo.map {
+            "a damaged or missing record keeps it from replaying its WAL up to \($0)"
+        }
+    }
 }
 
 extension Node {
@@ -105,6 +114,13 @@ extension Node {
         if document.primary?.member == me, document.primary?.epoch == raft.term { return false }
         if hasProposedResume || suspendedUntil != nil { return false }
         return postgres.report != nil && !mayResume && !canReopen
+    }
+
+    /// Whether a promotion, or following a new timeline, waits until replay has checked the local WAL.
+    fileprivate var needsReplayAsProof: Bool {
+        guard postgres.report?.hasUncheckedWAL == true else { return false }
+        return needsFreeze
+            ? chooseFreshest() == .promote(me) : document?.isShortOfTimeline(postgres.report) == true
     }
 
     /// Whether this frozen standby must update its pg_hba.conf now, because a member has a new address. That
@@ -186,6 +202,8 @@ extension Node {
             term: owed.term, verdict: verdict, dataState: store.data.state, unpromotable: unpromotable,
             isLastPrimary: document?.primary?.member == me, lastPrimary: peers.lastPrimary)
         answer.begunRecordEnd = postgres.report?.begunRecordEnd
+        answer.unreplayableUpTo = postgres.report?.unreplayable?.end
+        if document?.isReset(postgres.report) == true { answer.isReset = true }
         complete(&answer)
         if case .pending = verdict, let end = frozenEndInFiles { answer.stillReplays(upTo: end) }
         if owed.leader == me {
@@ -218,6 +236,14 @@ extension Node {
         guard report.gate == .closed else { return .pending("the walreceiver is being stopped") }
         guard let settled = report.finalWALPosition else { return .pending(unknownWALEndReason) }
         if store.data.isOnLostBranch(settled) { return .noData }
+        // An interrupted promotion is checked like any other before it is continued.
+        if document?.isOnUnconfirmedTimeline(settled, of: me) == true, let fork = report.forks?.last,
+            view.lineage?.isFulfilled(by: fork) == false
+        {
+            return .noData
+        }
+        // This machine may be an old snapshot, whose original has acknowledged later commits.
+        if hasMoved { return .refused("the cluster has not recorded its new address") }
         // WAL can appear diverged only because it ends in a partial record past the fork. The position is
         // then reported without that record, so that the rest of the WAL still counts.
         return .frozen(

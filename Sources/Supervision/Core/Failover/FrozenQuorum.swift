@@ -11,7 +11,17 @@ extension Node {
     ) -> String? {
         if holdsFinal(frozen, document) { return nil }
         if let lack = missingExternalWAL(beyond: .zero, document) { return lack }
-        let syncMembers = frozen.filter { !hasLostKnownWAL($0.0, $0.1, document, promotion) }
+        let newest = frozen.filter { mayHoldAcknowledged($0.0, $0.1, document) }.map(\.1.lsn).max() ?? .zero
+        let syncMembers = frozen.filter { member, position in
+            // WAL that a member can't replay does no harm if another member can.
+            let held = promotion.answer(of: member)?.unreplayableUpTo.map { end in
+                WALPosition(
+                    timeline: end.timeline, lsn: max(position.lsn, document.lastSharedLSN(by: end) ?? end.lsn)
+                )
+            }
+            return held?.lsn ?? .zero <= newest
+                && !hasLostKnownWAL(member, held ?? position, document, promotion)
+        }
         if syncMembers.contains(where: { isIntactLastPrimary($0.0, $0.1, document) }) { return nil }
         let holders = syncMembers.map(\.0) + divergedSyncHolders(before: syncMembers, document, promotion)
         for syncSet in document.durability.syncSets {
@@ -41,6 +51,7 @@ extension Node {
         guard let newest = counted.map(\.1.lsn).max() else { return [] }
         return promotion.answers.filter { line in
             guard case .frozen(let end) = line.answer.verdict, line.answer.dataState == .valid,
+                line.answer.isReset != true,
                 let fork = document.divergence(of: end)?.fork
             else { return false }
             return fork.lsn <= newest && !hasLostKnownWAL(line.member, fork, document, promotion)
@@ -62,7 +73,10 @@ extension Node {
         switch promotion.answer(of: member)?.verdict {
         case .pending(let why), .refused(let why): "\(member) (\(why))"
         case .noData: "\(member) (no valid data)"
-        case .frozen: "\(member) (its WAL is incomplete or not in the cluster's history)"
+        case .frozen:
+            "\(member) ("
+                + (promotion.answer(of: member)?.flaw
+                    ?? "its WAL is incomplete or not in the cluster's history") + ")"
         case nil: "\(member) (no answer)"
         }
     }

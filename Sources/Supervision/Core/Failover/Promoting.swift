@@ -8,20 +8,23 @@ import Consensus
 extension Rule {
     static let burnPromotion = Rule(
         name: "burn-promotion",
-        why: "This promotion is abandoned and Postgres is killed. It chose an unexpected timeline, "
-            + "which standbys must not follow.",
+        why: "This promotion is abandoned and Postgres is killed. Standbys must not follow it, "
+            + "because it is not as reserved.",
         applies: { node in
             guard let promoted = node.leadership?.promotion.promoted, node.isReservedHere else {
                 return false
             }
-            return promoted.timeline != node.document?.primary?.timeline
+            return node.view.lineage?.isFulfilled(by: promoted) != true
         },
         action: { node in
-            let timeline = node.leadership?.promotion.promoted?.timeline ?? 0
-            let expected = node.document?.primary?.timeline ?? 0
+            guard let fork = node.leadership?.promotion.promoted, let reserved = node.view.lineage else {
+                return .wait(nil)
+            }
             return .kill(
-                "it was promoted to timeline \(timeline), but the cluster had assigned timeline "
-                    + "\(expected) to this promotion. Standbys must not follow the wrong timeline")
+                "it was promoted to timeline \(fork.child) from \(fork.lsn) on timeline \(fork.parent), but "
+                    + "the cluster had reserved timeline \(reserved.timeline) from "
+                    + "\(reserved.start?.description ?? "its WAL"). Standbys must not follow it"
+            )
         })
 
     static let openLineage = Rule(
@@ -36,8 +39,8 @@ extension Rule {
                 return .wait(nil)
             }
             return .propose(
-                document.opening(promoted.timeline, at: promoted.switchLSN),
-                "\(node.me) is primary on timeline \(promoted.timeline) from \(promoted.switchLSN)"
+                document.opening(promoted.child, at: promoted.lsn),
+                "\(node.me) is primary on timeline \(promoted.child) from \(promoted.lsn)"
             )
         })
 
@@ -98,6 +101,27 @@ extension Rule {
                     + "because \(why)")
         })
 
+    static let rereadBeforePromotion = Rule(
+        name: "reread-before-promotion",
+        why:
+            "A Postgres that aims at another timeline or is stuck in its WAL restarts before a promotion.",
+        applies: { $0.needsFreeze && $0.mustRereadAsSuccessor },
+        action: { node in
+            guard node.mayTry(.rereadWAL), let end = node.postgres.report?.finalWALPosition else {
+                return .wait(node.jobs.failureText)
+            }
+            return .order(.rereadWAL(timeline: end.timeline))
+        })
+
+    static let awaitOwnReplay = Rule(
+        name: "await-own-replay",
+        why: "A member is promoted only when replay has shown that all its WAL can be read.",
+        applies: {
+            $0.needsFreeze && $0.postgres.report?.hasUncheckedWAL == true
+                && $0.chooseFreshest() == .promote($0.me)
+        },
+        action: { .wait("\($0.me) is replaying its WAL before its promotion") })
+
     static let reserveTimeline = Rule(
         name: "reserve-timeline",
         why: "A promotion waits until a majority has recorded its timeline number, so no number is reused.",
@@ -106,13 +130,18 @@ extension Rule {
             return member == node.me && node.postgres.report?.finalWALPosition != nil
         },
         action: { node in
-            guard var document = node.document, let position = node.postgres.report?.finalWALPosition else {
+            guard var document = node.document, let position = node.postgres.walEnd else {
                 return .wait(nil)
             }
+            let forks = node.postgres.report?.forks ?? []
+            if document.isReset(node.postgres.report) { document.walResetEpoch = node.raft.term }
             if !document.counts(position, of: node.me) {
-                document = document.recording(node.postgres.report?.forks ?? [], in: node.raft.term)
+                document = document.recording(forks, in: node.raft.term)
             }
-            return .reserve(document.reserving(for: node.me, term: node.raft.term, from: position))
+            document = document.reserving(
+                for: node.me, term: node.raft.term, from: position, after: forks.last)
+            document.timelineNaming = TimelineNaming(epoch: node.raft.term, exempt: node.membersOfLastRelease)
+            return .reserve(document)
         })
 
     static let stepAside = Rule(
@@ -155,6 +184,21 @@ extension Node {
         return primary.member == me && primary.epoch == raft.term && view.lineage?.status == .reserved
     }
 
+    /// Whether this leader is the member to promote, and its Postgres must be restarted first. A Postgres
+    /// that aims at a later timeline would record that timeline as an ancestor. One that is stuck can't fetch
+    /// missing WAL.
+    fileprivate var mustRereadAsSuccessor: Bool {
+        guard let report = postgres.report, postgres.state == .standby, report.finalWALPosition != nil,
+            !report.timelinesAhead.isEmpty || report.unreplayable?.wasReceived == true
+        else { return false }
+        switch chooseFreshest() {
+        case .promote(let member):
+            return member == me && !report.timelinesAhead.isEmpty && !report.hasUncheckedWAL
+        case .pull: return true
+        case .wait: return false
+        }
+    }
+
     /// The value that the state file must hold before this member's Postgres is promoted: the current term
     /// and the reserved timeline.
     fileprivate var promotionIntent: PostgresRoleIntent {
@@ -167,8 +211,7 @@ extension Node {
         // guard has reported since.
         guard isReservedHere, document?.primary?.timeline == plan.timeline else { return }
         switch outcome.result {
-        case .promoted(let timeline, let switchLSN):
-            leadership?.promotion.succeeded(on: timeline, at: switchLSN)
+        case .promoted(let fork): leadership?.promotion.succeeded(with: fork)
         case .done, .secured: leadership?.promotion.failed()
         case .failed, .impossible: failPromotion()
         }
@@ -179,10 +222,16 @@ extension Node {
         failover.promotionFailed(at: now)
     }
 
-    /// Marks the promotion as failed if the timeline was reserved `Timings.promoteTimeout` ago and the
-    /// promotion could not even be started, because Postgres does not respond. Otherwise this member would
-    /// stay the Raft leader forever, although another member could be promoted.
+    /// Marks the promotion as failed if it could not even be started within `Timings.promoteTimeout`, because
+    /// replay makes no progress or Postgres does not respond. Otherwise this member would stay the Raft
+    /// leader forever, although another member could be promoted.
     mutating func enforcePromotionTimeout() {
+        if decision.rule == Rule.awaitOwnReplay.name, failedPromotion == nil,
+            now - max(ruleSince, replay.advancedAt ?? ruleSince) >= Timings.promoteTimeout
+        {
+            failover.promotionFailed(at: now)
+            return record(.failed, .warning, "\(me) can't be promoted, because its replay makes no progress")
+        }
         guard let since = leadership?.promotion.reservedAt, isReservedHere, jobs.foreground == nil,
             leadership?.promotion.promoted == nil,
             leadership?.promotion.hasFailed == false, now - since >= Timings.promoteTimeout

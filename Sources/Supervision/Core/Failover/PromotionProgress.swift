@@ -33,9 +33,8 @@ struct PromotionProgress: Sendable {
     /// When the reservation of this term's timeline was committed; nil until then. The timeout of the
     /// promotion is measured from this time.
     private(set) var reservedAt: Instant?
-    /// The new timeline and the LSN at which it begins, as reported by Postgres; nil until the promotion has
-    /// succeeded.
-    private(set) var promoted: (timeline: Timeline, switchLSN: LSN)?
+    /// The timeline switch that Postgres has made; nil until the promotion has succeeded.
+    private(set) var promoted: TimelineFork?
     /// When the successful promotion was committed to the cluster document; nil until then.
     private(set) var promotedAt: Instant?
     private(set) var hasFailed = false
@@ -76,6 +75,7 @@ struct PromotionProgress: Sendable {
                 case .pending, .refused:
                     answer.verdict = known.verdict
                     answer.begunRecordEnd = known.begunRecordEnd
+                    (answer.unreplayableUpTo, answer.isReset) = (known.unreplayableUpTo, known.isReset)
                 case .frozen, .noData: break
                 }
             }
@@ -96,7 +96,8 @@ struct PromotionProgress: Sendable {
             else { continue }
             let isCovered = answers.contains { _, other in
                 guard case .frozen(let theirs) = other.verdict else { return false }
-                return other.unpromotable == nil && theirs.timeline >= end.timeline && theirs.lsn >= end.lsn
+                return other.unpromotable == nil && other.isReset != true && theirs.timeline >= end.timeline
+                    && theirs.lsn >= end.lsn
             }
             if isCovered { answers[index].answer.verdict = .frozen(end) }
         }
@@ -120,7 +121,7 @@ struct PromotionProgress: Sendable {
         if lineage.status == .open, promotedAt == nil { promotedAt = now }
     }
 
-    mutating func succeeded(on timeline: Timeline, at switchLSN: LSN) { promoted = (timeline, switchLSN) }
+    mutating func succeeded(with fork: TimelineFork) { promoted = fork }
     mutating func failed() { hasFailed = true }
 
     func checkInvariants() {

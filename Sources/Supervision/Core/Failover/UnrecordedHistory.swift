@@ -14,7 +14,7 @@ extension Node {
         guard override?.kind == .quorum, !isPaused else { return nil }
         var held: [(MemberID, WALPosition)] = []
         for (member, answer) in promotion.answers where document.voters.contains(member) {
-            if case .pending = answer.verdict { return nil }
+            if case .pending = answer.verdict, mayStillReport(member, promotion) { return nil }
             guard case .frozen(let position) = answer.verdict, answer.dataState == .valid else { continue }
             if document.counts(position, of: member) { return nil }
             if isEligible(member, document, promotion, override), !wasRecentlyOfferedLeadership(member) {
@@ -23,6 +23,14 @@ extension Node {
         }
         // The leader is listed first, so that it wins among members at the same position.
         return (held.filter { $0.0 == me } + held).max { $1.1.isBeyond($0.1) }?.0
+    }
+
+    /// Whether it is worth waiting for a member that has not found the end of its WAL yet. It must be
+    /// reachable, and after `Timings.promoteTimeout` its replay must be making progress.
+    private func mayStillReport(_ member: MemberID, _ promotion: PromotionProgress) -> Bool {
+        isReachable(member)
+            && (now - promotion.startedAt < Timings.promoteTimeout
+                || peers.report(of: member)?.report.isProgressing == true)
     }
 }
 

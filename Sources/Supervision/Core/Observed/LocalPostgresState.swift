@@ -27,6 +27,10 @@ struct LocalPostgresState: Sendable {
     private(set) var startedFor: Timeline?
     /// Whether Postgres has accepted clients as the primary at any time since this agent started.
     private(set) var wasPrimary = false
+    /// Whether a start as the primary has found a damaged record in the WAL, since Postgres last ran.
+    private(set) var hasDamagedWAL = false
+    /// Since when the standby is known to hold WAL that it can't replay, with its gate closed.
+    private(set) var stuckSince: Instant?
     /// Whether any Postgres process exists according to the guard; nil while the guard does not answer.
     private var isAlive: Bool?
 
@@ -37,6 +41,7 @@ struct LocalPostgresState: Sendable {
     mutating func reported(_ new: PostgresReport) -> Bool {
         if let known = report?.takenAt, known > new.takenAt { return false }
         report = new
+        stuckSince = new.unreplayable != nil && new.gate == .closed ? stuckSince ?? new.takenAt : nil
         updateState()
         return true
     }
@@ -54,6 +59,7 @@ struct LocalPostgresState: Sendable {
             known.gate = .closed
             known.finalWALPosition = nil
             known.endInFiles = nil
+            (known.unreplayable, known.timelinesAhead) = (nil, [])
             known.streaming = false
             known.wasStartedPaused = false
             known.unpromotable = nil
@@ -73,7 +79,13 @@ struct LocalPostgresState: Sendable {
         startedAt = now
     }
 
-    mutating func startedStandby(for timeline: Timeline?) { startedFor = timeline }
+    mutating func startedStandby(for timeline: Timeline?) {
+        startedFor = timeline
+        // A standby's replay shows how much of the WAL is left, and a failover weighs that.
+        if hasDamagedWAL { (hasDamagedWAL, wasPrimary) = (false, false) }
+    }
+
+    mutating func foundDamagedWAL() { hasDamagedWAL = true }
 
     mutating func configured(_ configuration: ManagedConfiguration, _ outcome: PostgresOutcome) {
         guard outcome.result.failure == nil else { return }

@@ -62,8 +62,13 @@ extension Node {
     /// unreachable. Starting as primary would then write different WAL at the same LSNs of the same timeline.
     /// That risk does not exist if no other member holds data.
     private var isSureOfItsWAL: Bool {
-        postgres.wasPrimary || document?.members.contains { $0.id != me && $0.kind == .data } == false
+        guard let document, !needsNewTimeline else { return false }
+        return postgres.wasPrimary || !document.hasData(besides: me)
     }
+
+    /// Whether the local WAL was reset or is damaged. A primary that started on it would write other WAL at
+    /// LSNs that the standbys already have.
+    var needsNewTimeline: Bool { postgres.hasDamagedWAL || document?.isReset(postgres.report) == true }
 
     /// Returns the configuration that the local Postgres should have as a primary or as a standby. It is
     /// derived from the committed cluster document and the state of the local disk.
@@ -137,6 +142,7 @@ extension Node {
             fatalError(
                 "internal error: there is no cluster configuration in which to record the primary's term")
         }
+        if document.namingInForce != nil { document.timelineNaming?.epoch = raft.term }
         document.primary?.epoch = raft.term
         document.switchover = document.unfinishedMove(under: me)
         return document

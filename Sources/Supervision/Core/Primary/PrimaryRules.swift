@@ -65,7 +65,7 @@ extension Rule {
             node.isCurrentPrimary && node.postgres.state == .stopped
                 && node.fence.armedEpoch == node.raft.term
                 && !node.switchover.isRunning && node.postgres.report?.unusable == nil
-                && node.startObstacle == nil
+                && node.startObstacle == nil && !node.needsNewTimeline
                 && node.mayTry(.startPrimary)
         },
         action: { node in
@@ -223,6 +223,7 @@ extension Node {
     /// another member may do better.
     var mustGiveUpPrimaryRole: Bool {
         guard let run = leadership?.primary, jobs.foreground == nil else { return false }
+        if !fence.isPostgresAlive, needsNewTimeline { return true }
         if run.isStoppedOnPurpose, run.restarts == 0 { return false }
         if run.diedAt != nil, !fence.isPostgresAlive, health.isHandoverDue || !breaksLoop && canBeSucceeded {
             return true

@@ -77,7 +77,7 @@ extension ClusterDocument {
         guard syncSet.members.contains(me) else { return .placeholder }
         let needed = max(syncSet.acknowledgements, leastAcknowledgements)
         if needed == 0 { return .none }
-        let names = syncSet.members.filter { $0 != me }.compactMap { member($0)?.synchronousName }.sorted()
+        let names = syncSet.members.filter { $0 != me }.compactMap { synchronousName(of: $0) }.sorted()
         return names.count < needed ? .placeholder : .any(needed, names)
     }
 
@@ -100,7 +100,7 @@ extension ClusterDocument {
             }
             return durability.isQuorum ? !countsOn(member.id) : member.region != primaryRegion
         }
-        return left.flatMap { [$0.synchronousName, $0.joiningApplicationName] }
+        return left.flatMap { [synchronousName(of: $0), $0.joiningApplicationName] }
     }
 
     /// The minimum number of standbys that must confirm a commit in mode `quorum_strict`; 0 in other modes.

@@ -75,7 +75,7 @@ extension Node {
     /// not connected under its synchronous application name. Only a standby with valid data connects under
     /// that name.
     func progress(of member: MemberID) -> StandbyProgress? {
-        guard let name = document?.member(member)?.synchronousName else { return nil }
+        guard let name = document?.synchronousName(of: member) else { return nil }
         return postgres.report?.standbys.first { $0.name == name }
     }
 
@@ -91,11 +91,14 @@ extension Node {
         // The tag `nosync` is ignored for the target of a switchover, as it is for a primary.
         if record.tags.contains("nosync"), document.switchover?.target != member { return false }
         if mustStreamIndirectly(record, document) { return false }
-        // A member that is joining again as a new instance has lost its state directory, so it can't be
-        // relied on.
-        if pendingJoins.contains(where: { $0.member.id == member && $0.member.instance != record.instance }) {
-            return false
+        // A member that is joining again as a new instance has lost its state directory. One at a new address
+        // may be an old snapshot. Neither is certain to have what the member has acknowledged.
+        let isReplaced = pendingJoins.contains { request in
+            request.member.id == member
+                && (request.member.instance != record.instance
+                    || request.member.peerAddress != record.peerAddress)
         }
+        if isReplaced { return false }
         let isNear = record.region == countingRegion(document) && !record.neverLeads
         guard isNear || isWantedFar(record.region, document) else { return false }
         return peers.report(of: member).map { $0.report.dataState == .valid } ?? true
@@ -230,9 +233,10 @@ extension Node {
     }
 
     /// Whether Postgres should be polled more often than usual, because the agent's next decision waits for
-    /// the synchronous standbys to acknowledge WAL.
+    /// the synchronous standbys to acknowledge WAL, or for replay to end before a promotion.
     public var wantsFrequentPolling: Bool {
         keepsSyncStandbys && postgres.securedAt != nil && !isSyncQuorumConfirmed
+            || decision.rule == Rule.awaitOwnReplay.name
     }
 }
 

@@ -45,7 +45,11 @@ extension Node {
             .workStalled, stalledWork(),
             "check that no disk is full or hung (df, dmesg). If data is being copied, check that "
                 + "the sending server or the backup repository is reachable")
-        add(.cutOff, missedStream, "`matriarch checks \(me)` shows the error")
+        if let rule = [Rule.keepData, .stuckAgain].first(where: { $0.name == decision.rule }) {
+            add(.cutOff, decision.reason, rule.remedy ?? "")
+        } else {
+            add(.cutOff, missedStream, "`matriarch checks \(me)` shows the error")
+        }
         if let refusal = joining.refusal {
             add(
                 .joinRefused, "\(refusal.by) refuses to admit this node: \(refusal.reason)",
