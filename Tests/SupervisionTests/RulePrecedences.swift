@@ -101,7 +101,8 @@ struct RulePrecedence: Sendable {
             .awaitProof, before: .follow,
             otherwise: "different WAL under the same timeline number is accepted"),
         .init(
-            .keepData, before: .diverged, otherwise: "intact data is given up for a primary that was reset"),
+            .keepData, before: .markRewinding,
+            otherwise: "intact data is given up for a primary that was reset"),
         .init(.distrustWAL, before: .follow, otherwise: "a standby acknowledges WAL that it can't replay"),
         .init(.markRewinding, before: .diverged, otherwise: "data that could be rewound is cloned"),
         .init(.diverged, before: .follow, otherwise: "a standby with diverged WAL streams from the primary"),

@@ -112,7 +112,7 @@ struct Words {
         if let phase = command["upgrade"] { document = try upgrade(document, to: phase) }
         document.primaryRegion = command["region"] ?? document.primaryRegion
         if command.has("suspends") { document.suspendsPrimary = true }
-        if command.has("reset") { document.walResetEpoch = document.primary?.epoch }
+
         if command.has("keeps") { document.keepsSessions = true }
         if command.has("paused") { document.pause = FailoverPause(since: .none) }
         for gone in names("removed") ?? [] {
@@ -133,6 +133,7 @@ struct Words {
         if command.has("demoted") { document.demotion = Self.source }
         if command.has("follows-source") { document.source = StandbySource(login: Self.source) }
         if command.has("was-demoted") { document.sourceSince = 1 }
+        if command.has("reset") { document.walResetEpoch = document.primary?.epoch }
         document.formerSource = command.has("promoted-by-0.4") ? nil : document.formerSource ?? []
     }
 

@@ -207,7 +207,13 @@ import Testing
                 "pg_wal/" + WALNames.segment(LSN(0x500_0000), timeline: timeline, segmentBytes: 16 << 20)
             }
             try directory.write(branch, to: names[1])
-            if let parent { try directory.write(parent, to: names[0]) }
+            if let parent {
+                try directory.write(parent, to: names[0])
+                try Files.overwrite(directory.file(names[0]), at: Self.segment - 1, with: [0])
+                for page: UInt64 in [0x500_0000, 0x500_2000] {
+                    try markPage(page, in: directory.file(names[0]))
+                }
+            }
             _ = try wal.sanitize(for: standby, limit: 2)
             return try wal.historyTimelines()
         }
@@ -257,7 +263,10 @@ import Testing
             let content = String(repeating: isCut && timeline > 10 ? "y" : "x", count: shared)
             let name = WALNames.segment(fork, timeline: timeline, segmentBytes: Self.segment)
             try directory.write(content, to: "pg_wal/" + name)
-            try markPage(0x500_0000, in: directory.file("pg_wal/" + name))
+            try Files.overwrite(directory.file("pg_wal/" + name), at: Self.segment - 1, with: [0])
+            for page in 0..<UInt64(14) {
+                try markPage(0x500_0000 + page * 8192, in: directory.file("pg_wal/" + name))
+            }
             if timeline > 1 { try directory.write(history, to: "pg_wal/" + WALNames.history(timeline)) }
             history += "\(timeline)\t\(fork)\tx\n"
         }

@@ -42,12 +42,9 @@ import Testing
 
     private static func compareWithWaldump(_ primary: Instance) throws -> [WALRecordReader.Record] {
         let (wal, control) = (primary.context.wal, try ControlData.read(primary.postgres))
-        let dump = try Tool.attempt([
-            primary.postgres.program("pg_waldump"), "-p", wal.path, "-s", "\(control.redo)",
-        ])
-        let starts = dump.output.matches(of: #/lsn: ([0-9A-F]+/[0-9A-F]+)/#).compactMap {
-            LSN(String($0.1))?.bytes
-        }
+        let dump = try primary.shell(
+            "\(primary.postgres.program("pg_waldump")) -p pg_wal -s \(control.redo) | cut -c -120")
+        let starts = dump.matches(of: #/lsn: ([0-9A-F]+/[0-9A-F]+)/#).compactMap { LSN(String($0.1))?.bytes }
         var reader = try wal.reader(on: 1, segmentBytes: size)
         var records = [try #require(try reader.record(at: control.redo.bytes))]
         while let next = try reader.record(after: records[records.count - 1].end) { records.append(next) }

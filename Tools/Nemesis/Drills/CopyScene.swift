@@ -167,12 +167,14 @@ final class CopyScene {
         let standbys = ground.others(than: primary)
         let stalled = primary === suspect ? [standbys[0]] : standbys.filter { $0 !== suspect }
         try ground.stallStreams(to: stalled, from: primary)
-        // A standby that lacks a segment may still acknowledge the next one. Without its agent it reconnects
-        // slowly.
+        // A standby that lacks a segment may still acknowledge a later one, once the primary has begun it.
+        // Without its agent, a standby reconnects slowly.
         let row = try ground.tryCommit(on: primary, within: .seconds(isUnattended ? 5 : 1.5)) {
-            pause(.milliseconds(100))
-            try ground.fill(
-                6 * DrillGround.segmentBytes + Int.random(in: 0..<1 << 20, using: &random), on: primary)
+            for _ in 0..<7 {
+                try primary.value("select pg_switch_wal()")
+                try ground.fill(100, on: primary)
+                pause(.milliseconds(isUnattended ? 400 : 20))
+            }
         }
         let names = stalled.map(\.name).joined(separator: " and ")
         ground.say("with \(names) stalled, a commit \(row == nil ? "waits" : "returns")")
