@@ -56,9 +56,7 @@ extension PostgresModel {
 
     /// What a start makes of the files. `history` has the timelines whose history files stay.
     func rereadFiles(knowing history: [Timeline]?) {
-        let kept = directory?.histories.filter { start in
-            history?.contains(world.wal.timeline(of: start)) != false && position.lsn <= start.end
-        }
+        let kept = directory?.histories.filter { history?.contains(world.wal.timeline(of: $0)) != false }
         directory?.histories = kept ?? []
         guard let held = directory?.unreplayable, let log = directory?.log else { return }
         // Only a later record shows that the damaged one was ever complete. Without one, the copy is
@@ -72,13 +70,27 @@ extension PostgresModel {
         if whole.end > log.end { machine.hasOlderData = true }
     }
 
+    /// A restarted standby fetches the damaged record again. Replay then goes on through the rest of its own
+    /// files.
+    private func refetchDamagedWAL(from theirs: Log) {
+        guard server?.hasReceived == false, let held = directory?.unreplayable, let mine = directory?.log,
+            world.wal.contains(world.wal.whole(mine), in: theirs)
+        else { return }
+        directory?.unreplayable = nil
+        let damaged = world.wal.prefix(of: held, upTo: LSN(mine.end.bytes + 1))
+        guard world.wal.contains(damaged, in: theirs) else { return }
+        directory?.log = held
+        server?.hasReceived = true
+    }
+
     /// Prepares the local WAL for a stream from a server that has `theirs`.
     ///
     /// - Returns: why no WAL comes, or nil if some does.
     func prepareStream(from theirs: Log) -> String? {
-        guard let mine = directory?.log else { return nil }
         if isStuckAtDamage { return "replay is stuck at a damaged record" }
         fetchHistory(of: theirs)
+        refetchDamagedWAL(from: theirs)
+        guard let mine = directory?.log else { return nil }
         if let aim = server?.aim, !world.wal.contains(aim, in: theirs) {
             // It still gets the WAL up to the fork of that timeline.
             let shared = world.wal.prefix(of: theirs, upTo: aim.end)
@@ -91,7 +103,7 @@ extension PostgresModel {
         }
         let whole = world.wal.whole(mine)
         let isLater = world.wal.timeline(of: theirs) > world.wal.timeline(of: mine)
-        if server?.hasReceived == false { directory?.unreplayable = nil }
+
         guard isLater, world.wal.contains(whole, in: theirs), !world.wal.contains(mine, in: theirs) else {
             return world.wal.refusal(of: mine, by: theirs)?.rawValue
         }

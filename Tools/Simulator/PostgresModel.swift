@@ -408,6 +408,7 @@ final class PostgresModel {
             report.hasReplayedAll = true
             if whole != position { report.begunRecordEnd = position.lsn }
         }
+        report.archives = world.options.archives
         describeReplay(&report)
         describeFlaws(&report)
         if let receiver = server.receiver {
@@ -416,7 +417,7 @@ final class PostgresModel {
             report.streamingName = receiver.name
         }
         if server.phase == .primary {
-            report.archives = world.options.archives
+
             report.standbys = server.senders.sorted { $0.key < $1.key }.map { index, sender in
                 let standby = world.network.machines[index].postgres
                 let replayed = standby.replayLeft > .zero ? standby.report().replayed : nil

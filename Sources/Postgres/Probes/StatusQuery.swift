@@ -278,7 +278,7 @@ final class StatusQuery {
         // Settings with which Postgres has already failed to start are not reported as awaiting a restart.
         report.pendingRestart = found.pending.filter { report.refusedSettings?.names.contains($0) != true }
         report.standbyCapacity = found.standbyCapacity
-        report.archives = found.archives && !facts.isRecovering
+        report.archives = found.archives
         report.isBelowRequirements = found.unmet != nil
         report.hasDrifted =
             tls.hasDrifted(loaded: facts.settingsLoaded) || found.hasDrifted || tuning.hasDrifted(instance)

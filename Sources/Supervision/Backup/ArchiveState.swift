@@ -108,7 +108,11 @@ extension Node {
 
     var archiveHold: ArchiveWALRetention? {
         if followsAfterDemotion { return .release }
-        return archiving.isOn.map { $0 ? .keep(from: archived(by: archiving.upTo)) : .release }
+        // Until the primary has said whether it archives, this member goes by its own settings.
+        guard let isOn = archiving.isOn else {
+            return postgres.report?.archives == true ? .keep(from: nil) : nil
+        }
+        return isOn ? .keep(from: archived(by: archiving.upTo)) : .release
     }
 
     /// Returns whether the job `id` is an archive round that was interrupted because the primary stopped

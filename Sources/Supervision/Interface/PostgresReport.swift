@@ -148,8 +148,8 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     /// Whether Postgres presents an operator's TLS certificate instead of the certificate that the agents
     /// issue. It is nil if unknown.
     public var showsOwnCertificate: Bool?
-    /// Whether this primary archives WAL: `archive_mode` is on, and the archive library or command is not a
-    /// no-op.
+    /// Whether this server archives WAL when it is the primary: `archive_mode` is on, and the archive library
+    /// or command is not a no-op.
     public var archives = false
     /// How far a major upgrade has progressed in this member's files. It is nil while the member has no files
     /// of an upgrade.

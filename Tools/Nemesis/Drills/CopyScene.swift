@@ -44,7 +44,7 @@ final class CopyScene {
         try ground.until("the cluster has recorded the address of the snapshot") {
             (try? ground.primary().view())?.member(suspect.name)?.address == copy.address
         }
-        try ground.awaitWhole()
+        _ = try ground.happens(within: .seconds(15)) { ground.isWhole }
     }
 
     private func damageWAL(from primary: ClusterNode) throws {
@@ -142,6 +142,10 @@ final class CopyScene {
                 || ground.others(than: successor).contains { try has($0, segment: step == .atSegment) }
         }
         if isReached, let successor {
+            // The step lasts only milliseconds, and it takes longer to find all processes of a machine.
+            _ = Stall.halt(
+                try PostmasterFile(in: successor.dataDirectory)?.pid.map { try ProcessTable.children(of: $0) }
+                    ?? [])
             try successor.losePower()
             ground.say("\(successor.name), the successor, is lost too")
             if !needsPrimary { try primary.returnPower() }

@@ -82,13 +82,13 @@ final class DrillGround {
 
     func others(than node: ClusterNode) -> [ClusterNode] { members.filter { $0 !== node } }
 
-    /// Waits until the next loss costs nothing.
-    func awaitWhole() throws {
+    /// Whether all members say that the next loss would cost nothing.
+    var isWhole: Bool {
         let condition = cluster.bearsALoss
-        try until(condition.what, every: .milliseconds(250)) {
-            members.allSatisfy { (try? $0.view()).map(condition.holds) == true }
-        }
+        return members.allSatisfy { (try? $0.view()).map(condition.holds) == true }
     }
+
+    func awaitWhole() throws { try until(cluster.bearsALoss.what, every: .milliseconds(250)) { isWhole } }
 
     func whatMembersSay() -> [String] {
         ((try? (writablePrimary ?? members[0]).view())?.members ?? []).map {
