@@ -26,12 +26,12 @@ extension Node {
         case .configure: postgres.forgetConfiguration()
         case .tendSlots(let care): beginSlotRound(care)
         case .fetchWAL: rejoin.fetching(atLag: ownReplayLag)
-        case .rereadWAL: rejoin.rereading(postgres.report?.unreplayable, at: now)
-
+        case .rereadWAL: rejoin.rereading(postgres.report?.unreplayable, under: view.primary, at: now)
         case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive, .makeRoom,
             .upgrade, .surveySource, .compareWAL:
             break
         }
+        if order.mayShortenWAL { postgres.walMayShrink() }
         // A foreground order cancels any running WAL archiving job. That job reads pg_wal, whose contents
         // can change when Postgres is stopped or rewound.
         if order.kind.lane == .foreground, let round = jobs[.archive] { emit(.cancelOrder(round.id)) }
@@ -145,6 +145,20 @@ extension Node {
         case .freeze: announce(.freeze)
         case .rereadWAL: announce(.startStandby)
         case .upgrade: announce(.upgrade)
+        }
+    }
+}
+
+extension PostgresOperation {
+    /// Whether the local WAL may rightly end earlier after this operation than before it.
+    fileprivate var mayShortenWAL: Bool {
+        switch self {
+        case .startStandby(let configuration): !configuration.forksToCut.isEmpty
+        case .rereadWAL(_, let forks): !forks.isEmpty
+        case .initialize, .startPrimary, .follow, .promote, .clone, .rewind, .upgrade: true
+        case .stop, .freeze, .compareWAL, .configure, .tendSlots, .fetchSlots, .fetchWAL, .checkpoint,
+            .archive, .makeRoom, .surveySource, .clients:
+            false
         }
     }
 }

@@ -86,11 +86,6 @@ struct Words {
             }
             grow(&document, to: timeline, epoch: epoch, by: MemberID(primary))
         }
-        if command.has("tls-by-default") {
-            var security = SecurityConfiguration(key: "k")
-            (security.wantsTLS, security.isTLSByDefault, security.tls) = (true, true, .required)
-            document.security = security
-        }
         if let wish = command["switchover"] {
             let from = document.primary?.member ?? ""
             document.switchover = SwitchoverIntent(
@@ -126,6 +121,11 @@ struct Words {
     }
 
     private func addOrigins(to document: inout ClusterDocument) {
+        if command.has("tls-by-default") {
+            var security = SecurityConfiguration(key: "k")
+            (security.wantsTLS, security.isTLSByDefault, security.tls) = (true, true, .required)
+            document.security = security
+        }
         if let location = command["backups"] {
             let repository = BackupRepository(location: location, stanza: "herd")
             document.backup = BackupPolicy(repository: repository, schedule: BackupSchedule())

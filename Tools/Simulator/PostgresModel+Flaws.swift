@@ -104,7 +104,7 @@ extension PostgresModel {
         let whole = world.wal.whole(mine)
         let isLater = world.wal.timeline(of: theirs) > world.wal.timeline(of: mine)
 
-        guard isLater, world.wal.contains(whole, in: theirs), !world.wal.contains(mine, in: theirs) else {
+        guard isLater, server?.aim != nil, !world.wal.contains(mine, in: theirs) else {
             return world.wal.refusal(of: mine, by: theirs)?.rawValue
         }
         // The WAL ends in a record that the new timeline lacks. Postgres asks for the segment in which the
@@ -112,7 +112,13 @@ extension PostgresModel {
         let asked = world.archive.start(of: world.archive.number(of: mine.end))
         guard asked <= theirs.end else { return WriteAheadLog.Refusal.aheadOfServer.rawValue }
         directory?.log = whole
-        guard asked > whole.end else { return nil }
+        guard asked > whole.end else {
+            if world.wal.contains(whole, in: theirs) { return nil }
+            // It has replayed past the fork, and gets WAL that does not continue its own.
+            directory?.unreplayable = theirs
+            server?.hasReceived = true
+            return "the next record does not follow the last one"
+        }
         directory?.unreplayable = world.wal.prefix(of: theirs, upTo: asked)
         server?.damageHiddenUntil = world.now + .seconds(1)
         server?.hasGap = true

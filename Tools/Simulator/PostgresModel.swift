@@ -311,6 +311,11 @@ final class PostgresModel {
         guard server?.phase == .promoting else { return }
         cutPiece()
         guard let log = directory?.log else { return }
+        // It ends if it is stuck in WAL that does not continue its own.
+        if server?.hasReceived == true, let held = directory?.unreplayable, !world.wal.contains(log, in: held)
+        {
+            return kill()
+        }
         // Postgres names the timeline that it aims at as the parent, whatever WAL it has.
         claimedParent = world.wal.timeline(of: server?.aim ?? log)
         directory?.histories = []

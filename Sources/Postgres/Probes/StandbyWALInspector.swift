@@ -37,6 +37,7 @@ struct StandbyWALInspector {
     private var lastReplayed: LSN?
     private var checked: (received: LSN?, next: NextRecord)?
     private var refusedSince: Instant?
+    private var stuckAt: WALPosition?
     private var filesWarning = ThrottledWarning()
 
     init(_ instance: PostgresInstance) { wal = WALDirectory(instance.dataDirectory) }
@@ -57,12 +58,14 @@ struct StandbyWALInspector {
         case .intact?: report.hasReplayedAll = false
         case .absent?: report.hasReplayedAll = isClosed
         case .unreplayable(let last)?:
-            let start = try self.position(at: facts.replayed ?? end, facts)
+            let start = try stuckAt ?? positionOfReplay(at: facts.replayed ?? end, facts)
+            stuckAt = start
             report.unreplayable = UnreplayableWAL(start: start, end: last, wasReceived: end > start.lsn)
             if isClosed { (position, report.hasReplayedAll) = (start, true) }
         }
         report.position = position
         guard isClosed else { return }
+        report.walOrigin = try wal.origin(segmentBytes: facts.segmentBytes)
         // If the standby has received nothing since it started, pg_wal may hold WAL beyond `end`, unless
         // replay has got to the end.
         guard facts.received != nil || report.hasReplayedAll else {
@@ -72,7 +75,6 @@ struct StandbyWALInspector {
         report.finalWALPosition = position
         report.forks = try wal.recentForks(leadingTo: timeline)
         report.timelinesAhead = try wal.timelines(after: timeline)
-        report.walOrigin = try wal.origin(segmentBytes: facts.segmentBytes)
         guard report.hasReplayedAll, let whole = facts.replayed else { return }
         let lastWhole = WALPosition(timeline: timeline, lsn: whole)
         report.begunRecordEnd = try PartialWALRecord(
@@ -101,7 +103,7 @@ struct StandbyWALInspector {
         -> NextRecord?
     {
         let standsStill = facts.replayed == lastReplayed
-        if !standsStill { (lastReplayed, checked, refusedSince) = (facts.replayed, nil, nil) }
+        if !standsStill { (lastReplayed, checked, refusedSince, stuckAt) = (facts.replayed, nil, nil, nil) }
         let isAtRest = isClosed && replay?.seemsExhausted == true
         guard let replayed = facts.replayed,
             facts.received.map({ $0 > replayed && (standsStill || isAtRest) }) ?? isAtRest
@@ -131,6 +133,21 @@ struct StandbyWALInspector {
         }
         if facts.received != nil { return .unreplayable(upTo: end) }
         return try wal.endOfRecords(beyond: end, segmentBytes: size).map(NextRecord.unreplayable) ?? .absent
+    }
+
+    /// Returns the position at which replay is stuck. A Postgres that aims at a new timeline, but has none of
+    /// its WAL, replays the parent's files past the fork. It has then diverged, whatever it receives
+    /// afterwards.
+    private func positionOfReplay(at lsn: LSN, _ facts: ServerStatusRow) throws -> WALPosition {
+        let newest = try position(at: lsn, facts)
+        for fork in try wal.recentForks(leadingTo: newest.timeline) ?? []
+        where fork.parent >= facts.recoveryTimeline && fork.lsn < lsn {
+            var reader = try wal.reader(on: fork.parent, segmentBytes: facts.segmentBytes)
+            if try reader.endOfRecords(from: fork.lsn.bytes) == lsn.bytes {
+                return WALPosition(timeline: fork.parent, lsn: lsn)
+            }
+        }
+        return newest
     }
 
     private func position(at lsn: LSN, _ facts: ServerStatusRow, histories: [Timeline]? = nil) throws

@@ -26,6 +26,14 @@ extension WALDirectory {
         for (timeline, number) in later.sorted(by: >) {
             // Most of these files are recycled ones, which still have a former segment's address.
             let address = try Self.number(in: file(number, on: timeline, segmentBytes), at: 8, bytes: 8)
+            // A file that was cut short may have had records up to its end.
+            if address == number * segmentBytes || address == nil && number == end.lsn.bytes / segmentBytes,
+                try Files.ifPresent({ () throws(SystemError) in
+                    try Files.read(file(number, on: timeline, segmentBytes), at: segmentBytes - 1, count: 1)
+                }) == []
+            {
+                return WALPosition(timeline: timeline, lsn: LSN((number + 1) * segmentBytes))
+            }
             guard address == number * segmentBytes else { continue }
             var reader = WALRecordReader(segmentBytes: segmentBytes) { number in
                 try [file(number, on: timeline, segmentBytes)].first(where: Files.isPresent)

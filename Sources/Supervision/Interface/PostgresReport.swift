@@ -78,7 +78,7 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     /// history.
     public var timelinesAhead: [Timeline] = []
     /// The LSN of the oldest record in pg_wal, if that record has no predecessor. initdb and pg_resetwal
-    /// write such a record. It is set only while Postgres is stopped or its `finalWALPosition` is known.
+    /// write such a record. It is set only while Postgres is stopped or its gate is closed.
     public var walOrigin: LSN?
     /// The LSN at which the last record would end, if the WAL ends with an incomplete record; otherwise nil.
     /// The flushed part of that record lies beyond `finalWALPosition`.

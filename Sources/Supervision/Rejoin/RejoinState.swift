@@ -29,8 +29,9 @@ struct RejoinState: Sendable {
     /// When this agent learned that the cluster has adopted a different WAL history, or nil if it has not
     /// seen such a change.
     private var historyChangedAt: Instant?
-    /// Where replay was stuck when Postgres was last restarted to fetch WAL again, and when that was.
-    private var reread: (start: WALPosition, at: Instant)?
+    /// Where replay was stuck when Postgres was last restarted to fetch WAL again, under which primary, and
+    /// when.
+    private var reread: (start: WALPosition, primary: PrimaryRecord?, at: Instant)?
     /// The queue of members that want to clone, used while this member is the primary. The queue is kept
     /// across Raft terms, because running clones continue across terms too.
     var cloneTurns = CloneQueue()
@@ -83,15 +84,17 @@ struct RejoinState: Sendable {
         comparison = (result, plan, now)
     }
 
-    mutating func rereading(_ stuck: UnreplayableWAL?, at now: Instant) {
-        reread = stuck.map { ($0.start, now) }
+    mutating func rereading(_ stuck: UnreplayableWAL?, under primary: PrimaryRecord?, at now: Instant) {
+        reread = stuck.map { ($0.start, primary, now) }
     }
 
     mutating func rereadEnded(succeeded: Bool) { if !succeeded { reread = nil } }
 
-    /// Whether Postgres was restarted for the same record within the last five minutes.
-    func hasJustReread(_ stuck: UnreplayableWAL, at now: Instant) -> Bool {
-        reread.map { $0.start == stuck.start && now - $0.at < .seconds(300) } ?? false
+    /// Whether Postgres was restarted for the same record within the last five minutes. Another primary may
+    /// have that record intact.
+    func hasJustReread(_ stuck: UnreplayableWAL, under primary: PrimaryRecord?, at now: Instant) -> Bool {
+        reread.map { $0.start == stuck.start && $0.primary == primary && now - $0.at < .seconds(300) }
+            ?? false
     }
 
     mutating func forgetComparison() { comparison = nil }

@@ -39,7 +39,7 @@ extension Rule {
             + "`matriarch reinit` for this member",
         applies: { node in
             guard let stuck = node.unreplayableWAL, stuck.wasReceived else { return false }
-            return node.rejoin.hasJustReread(stuck, at: node.now)
+            return node.rejoin.hasJustReread(stuck, under: node.view.primary, at: node.now)
         },
         action: { .wait("\($0.unreplayableWAL?.description ?? ""). Fetching that WAL again has not helped") })
 
@@ -71,7 +71,9 @@ extension Node {
     /// received that WAL itself, and if it would go on to replay WAL that is not part of the cluster's
     /// history.
     fileprivate var needsRestartToRefetch: Bool {
-        guard let stuck = unreplayableWAL, !rejoin.hasJustReread(stuck, at: now) else { return false }
+        guard let stuck = unreplayableWAL, !rejoin.hasJustReread(stuck, under: view.primary, at: now) else {
+            return false
+        }
         return stuck.wasReceived || document?.historyRelation(of: stuck.end) == .diverged
     }
 

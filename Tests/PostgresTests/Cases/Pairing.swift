@@ -83,7 +83,9 @@ struct Pairing: CustomStringConvertible {
         try b.arm()
         let result = b.carryOut(.promote(PromotionPlan(timeline: 5, skip: [2, 3, 4])))
         try observe {
-            guard case .promoted(let made) = result else { return "\(result)" }
+            guard case .promoted(let made) = result else {
+                return b.report.state == .stopped ? "crashes" : "\(result)"
+            }
             return "leaves timeline \(made.parent) \(Self.word(made.lsn, fork)), has \(try b.numbers())"
         }
     }

@@ -64,6 +64,8 @@ extension RealServer: Specimen {
         func emit(_ bytes: UInt64) throws {
             _ = try ask("select pg_logical_emit_message(false, 'test', repeat('p', \(bytes)))")
         }
+        // The end of a transaction would have the WAL writer flush all of the record.
+        _ = try ask("begin")
         try emit(1)
         let before = try position()
         try emit(crossingSegment ? (1 << 20) - before % (1 << 20) + 300_000 : 30_000)

@@ -71,6 +71,13 @@ import Testing
                 found?.start.lsn.bytes == records[index - 1].end && found?.end.lsn.bytes == records.last?.end)
             try Files.overwrite(file, at: place % size, with: byte)
         }
+        let last = records[records.count - 2]
+        let name = "pg_wal/" + WALNames.segment(LSN(last.start), timeline: 1, segmentBytes: size)
+        try primary.shell("cp \(name) ../whole; truncate -s \(last.start % size - 20_000) \(name)")
+        #expect(
+            try wal.unreplayable(after: control, cancellation: Cancellation())?.end.lsn.bytes
+                == records.last?.end)
+        try primary.shell("mv ../whole \(name)")
     }
 
     /// A primary does not start on damaged WAL while it has standbys, and pg_resetwal is recognized, also on

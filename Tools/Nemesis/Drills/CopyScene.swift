@@ -64,7 +64,9 @@ final class CopyScene {
         let emptying = random.chance(0.5) ? "rm pg_wal/0???????????????????????" : ""
         let control = "\"$1/pg_ctl\" -D . -l ../by-hand.log"
         let options = "-c listen_addresses= -c unix_socket_directories=$0 -c ssl=off -c hba_file=pg_hba.conf"
-        let trial = random.chance(0.5) ? "\(control) start -o \"\(options)\"\n\(control) stop" : ""
+        let trial =
+            random.chance(0.5)
+            ? "rm -f standby.signal\n\(control) start -o \"\(options)\"\n\(control) stop" : ""
         let script = "cd \"$0\"\nrm postmaster.pid\n\(emptying)\n\"$1/pg_resetwal\" -f .\n\(trial)"
         let machine = ground.cluster.machine
         try Tool.run(machine.asPostgres + ["sh", "-ec", script, suspect.dataDirectory, machine.postgresBin])

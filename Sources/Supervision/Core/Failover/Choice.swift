@@ -224,6 +224,13 @@ extension Node {
             (frozen.contains(member) ? answer.unpromotable : answer.flaw).map { "\(member): \($0)" }
         }
         let why = barred.isEmpty ? "" : " (\(barred.joined(separator: "; ")))"
+        if let heir = frozen.first(where: { document?.voters.contains($0) == false }),
+            promotion.answer(of: me)?.isReset == true, isAlone
+        {
+            return "\(me) is the only voter, but \(ClusterDocument.resetText). To continue with the data "
+                + "of \(heir), stop matriarchd on \(me), run `matriarch quorum force` on \(heir), "
+                + "and start matriarchd again"
+        }
         return
             "no member can be promoted now. Each one that responded has no usable data or is ruled "
             + "out\(why). Bring back a suitable member. If a member is ruled out only by its tags, "

@@ -168,7 +168,7 @@ extension Node {
         let flaws = promotion.answers.compactMap { member, answer in answer.flaw.map { "\(member): \($0)" } }
         if promotion.answer(of: best.member)?.isReset == true {
             return flaws + [
-                "the data of \(best.member) may be inconsistent, and how many writes it lacks is not known. "
+                "the promoted data may be inconsistent, and how many writes it lacks is not known. "
                     + "The other members keep their data until you run `matriarch reinit` for them"
             ]
         }
@@ -201,7 +201,14 @@ extension Node {
                     + "are lost, and their amount is not known"
             ]
         }
-        lines += away.map { "\($0) is not reachable: \(lastHeard(of: $0))" }
+        lines += away.map { member in
+            guard case .pending(let why)? = leadership?.promotion.answer(of: member)?.verdict,
+                isReachable(member)
+            else {
+                return "\(member) is not reachable: \(lastHeard(of: member))"
+            }
+            return "\(member) may have more WAL, but has not found its end: \(why)"
+        }
         if let last = document.primary?.member, away.contains(last) {
             let age =
                 lastPrimaryBeaconAge.map { "in the last \(($0).milliseconds / 1000) s" }

@@ -107,6 +107,15 @@ extension Rule {
             "A Postgres that aims at another timeline or is stuck in its WAL restarts before a promotion.",
         applies: { $0.needsFreeze && $0.mustRereadAsSuccessor },
         action: { node in
+            if case .pull(let source, _) = node.chooseFreshest(),
+                let stuck = node.postgres.report?.unreplayable,
+                node.rejoin.hasJustReread(stuck, under: node.view.primary, at: node.now)
+            {
+                return .wait(
+                    "no member is promoted, because the WAL that \(node.me) fetches from \(source) is "
+                        + "damaged after \(stuck.start). Bring back a member that has this WAL; "
+                        + "`matriarch failover --force` promotes anyway")
+            }
             guard node.mayTry(.rereadWAL), let end = node.postgres.report?.finalWALPosition else {
                 return .wait(node.jobs.failureText)
             }

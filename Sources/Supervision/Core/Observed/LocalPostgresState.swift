@@ -31,6 +31,9 @@ struct LocalPostgresState: Sendable {
     private(set) var hasDamagedWAL = false
     /// Since when the standby is known to hold WAL that it can't replay, with its gate closed.
     private(set) var stuckSince: Instant?
+    /// The furthest position that the local WAL was seen to have, since an operation last had reason to
+    /// shorten it.
+    private var reached: WALPosition?
     /// Whether any Postgres process exists according to the guard; nil while the guard does not answer.
     private var isAlive: Bool?
 
@@ -40,11 +43,20 @@ struct LocalPostgresState: Sendable {
     /// - Returns: false if the report was ignored because it is older than the stored report.
     mutating func reported(_ new: PostgresReport) -> Bool {
         if let known = report?.takenAt, known > new.takenAt { return false }
+        if new.systemIdentifier != nil, new.systemIdentifier != report?.systemIdentifier { reached = nil }
+        let new = reached.map(new.accounting) ?? new
+        if [.standby, .primary].contains(new.state), let position = new.position,
+            reached.map(position.isBeyond) != false
+        {
+            reached = position
+        }
         report = new
         stuckSince = new.unreplayable != nil && new.gate == .closed ? stuckSince ?? new.takenAt : nil
         updateState()
         return true
     }
+
+    mutating func walMayShrink() { reached = nil }
 
     mutating func guardChanged(isAlive: Bool?) {
         self.isAlive = isAlive
@@ -136,4 +148,20 @@ extension LocalPostgresState {
     }
 
     var isStreaming: Bool { report?.streaming ?? false }
+}
+
+extension PostgresReport {
+    /// Returns this report with the WAL that a restarted standby has lost, if it ends before `reached`.
+    /// Nothing in the files shows that their end is missing.
+    fileprivate func accounting(for reached: WALPosition) -> PostgresReport {
+        var report = self
+        if endInFiles?.lsn ?? reached.lsn < reached.lsn { report.endInFiles = nil }
+        guard state == .standby, gate == .closed, hasReplayedAll, let end = finalWALPosition,
+            end.timeline <= reached.timeline,
+            max(end.lsn, begunRecordEnd ?? .zero, unreplayable?.end.lsn ?? .zero) < reached.lsn
+        else { return report }
+        report.unreplayable = UnreplayableWAL(
+            start: end, end: reached, wasReceived: unreplayable?.wasReceived == true)
+        return report
+    }
 }

@@ -76,6 +76,8 @@ extension Node {
         var configuration = asPrimary ? view.asPrimary : view.asStandby
         configuration?.savesSpace = space.isSaving
         if !asPrimary { configuration?.replayDelay = replayDelayToApply }
+        // A standby that still connects to this member would overwrite its own WAL with the reset WAL.
+        if !asPrimary, document?.isReset(postgres.report) == true { configuration?.memberAddresses = [] }
         return configuration
     }
 

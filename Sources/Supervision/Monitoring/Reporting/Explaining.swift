@@ -90,6 +90,9 @@ extension Node {
         let own = PromotionObstacle.all
             .filter { openPrimary != nil || $0.scope == .always || $0.scope == .unlessNamed }
             .compactMap { $0.text(self, member, document) }
+        if own.isEmpty, openPrimary == nil, let flaw = leadership?.promotion.answer(of: member.id)?.flaw {
+            return [flaw]
+        }
         guard own.isEmpty, missingMajority(document) != nil else { return own }
         return ["no member can be promoted without a majority of the voters"]
     }

@@ -25,7 +25,10 @@ extension Node {
             dataState: store.data.state, state: memberState, role: memberRole,
             streaming: postgres.report?.streaming ?? false,
             frozenTerm: store.data.frozenTerm, agentVersion: settings.agentVersion)
-        report.position = postgres.report?.position ?? postgres.report?.finalWALPosition
+        // A position in WAL that was reset can't be compared with any other.
+        if document?.isReset(postgres.report) != true {
+            report.position = postgres.report?.position ?? postgres.report?.finalWALPosition
+        }
         report.replayed = postgres.report?.replayed
         report.endInFiles = postgres.report?.endInFiles
         report.replayMilliseconds = replay.expected?.milliseconds
