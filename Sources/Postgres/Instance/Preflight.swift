@@ -93,7 +93,13 @@ extension PostgresInstance {
 
     /// Restores pg_wal if it is missing because a crash interrupted its move to `wal_directory`.
     public func finishMovingWAL() throws(Failure) {
-        try requiring { try WALStorage(instance: self).finishSwitch() }
+        try requiring {
+            do { try WALStorage(instance: self).finishSwitch() } catch {
+                // The directory may belong to another user, which is the more useful thing to say.
+                try DataDirectory.checkKind(self)
+                throw error
+            }
+        }
     }
 
     /// Runs `step`, and converts any error into a `Failure`, which prevents the agent from starting.
