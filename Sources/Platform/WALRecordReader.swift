@@ -72,6 +72,23 @@ public struct WALRecordReader {
         return try address == first || page(holding: address)?.rest == left
     }
 
+    /// Returns the end of the record after `end`, if it names its predecessor and all its pages were written.
+    /// Its checksum is not verified.
+    public mutating func endOfWrittenRecord(after end: UInt64) throws -> UInt64? {
+        var address = start(after: end)
+        guard room(at: address) >= 16, var left = try length(at: address),
+            let first = try page(holding: address)
+        else { return nil }
+        let previous: UInt64 = Self.number(in: chunk, at: first.offset + Int(address % Self.pageBytes) + 8)
+        guard previous < end, previous % 8 == 0, try record(at: previous)?.end == end else { return nil }
+        while left > room(at: address) {
+            left -= room(at: address)
+            address = start(after: address + room(at: address))
+            guard try page(holding: address)?.rest == left else { return nil }
+        }
+        return (address + left + 7) / 8 * 8
+    }
+
     /// Returns the end of the last intact record that begins in segment `number` and was written after the
     /// record at `end`, whatever lies between them. Returns nil if there is no such record.
     public mutating func endOfLastRecord(inSegment number: UInt64, beyond end: UInt64) throws -> UInt64? {

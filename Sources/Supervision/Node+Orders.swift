@@ -31,7 +31,6 @@ extension Node {
             .upgrade, .surveySource, .compareWAL:
             break
         }
-        if order.mayShortenWAL { postgres.walMayShrink() }
         // A foreground order cancels any running WAL archiving job. That job reads pg_wal, whose contents
         // can change when Postgres is stopped or rewound.
         if order.kind.lane == .foreground, let round = jobs[.archive] { emit(.cancelOrder(round.id)) }
@@ -40,6 +39,7 @@ extension Node {
     }
 
     mutating func orderFinished(_ id: JobID, _ outcome: PostgresOutcome) {
+        if let job = jobs.foreground, job.id == id, job.order.mayShortenWAL { postgres.walMayHaveShrunk() }
         postgresReported(outcome.report)
         let isUnwanted = isArchiveRoundOvertaken(id) || jobs.isCancelledCheckpoint(id)
         let error = isUnwanted ? nil : outcome.result.failure
@@ -155,8 +155,9 @@ extension PostgresOperation {
         switch self {
         case .startStandby(let configuration): !configuration.forksToCut.isEmpty
         case .rereadWAL(_, let forks): !forks.isEmpty
-        case .initialize, .startPrimary, .follow, .promote, .clone, .rewind, .upgrade: true
-        case .stop, .freeze, .compareWAL, .configure, .tendSlots, .fetchSlots, .fetchWAL, .checkpoint,
+        case .initialize, .follow, .promote, .clone, .rewind, .upgrade: true
+        case .startPrimary, .stop, .freeze, .compareWAL, .configure, .tendSlots, .fetchSlots, .fetchWAL,
+            .checkpoint,
             .archive, .makeRoom, .surveySource, .clients:
             false
         }

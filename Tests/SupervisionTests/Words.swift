@@ -322,7 +322,8 @@ struct Words {
         return report
     }
 
-    /// Of `unreplayable=2:0/900 [received]`, `ahead=3,4` and `origin=0/800`. Each holds for one report.
+    /// Of `unreplayable=2:0/900 [received|last-record]`, `ahead=3,4` and `origin=0/800`. Each holds for one
+    /// report.
     private func describeFlaws(in report: inout PostgresReport) throws {
         report.timelinesAhead = names("ahead")?.compactMap { Timeline($0.name) } ?? []
         report.walOrigin = command["origin"].flatMap { LSN($0) }
@@ -331,6 +332,7 @@ struct Words {
                 start: report.finalWALPosition ?? report.position ?? $0, end: $0,
                 wasReceived: command.has("received"))
         }
+        report.unreplayable?.mayBeTorn = command.has("last-record")
     }
 
     /// Of `slots=NAME:CONFIRMED:XMIN[:ERA]`, with `-` for a copy that is not proven; `slots=none` for an

@@ -28,7 +28,7 @@ extension PostgresModel {
         server?.hasGap == true ? kill() : endReceiver()
     }
 
-    /// pg_resetwal begins the WAL anew in a later segment of the same timeline.
+    /// pg_resetwal starts the WAL over in a later segment of the same timeline.
     func resetWAL(at start: LSN) {
         guard let log = directory?.log else { return }
         directory?.log = world.wal.create(timeline: world.wal.timeline(of: log), at: start)
@@ -59,15 +59,8 @@ extension PostgresModel {
         let kept = directory?.histories.filter { history?.contains(world.wal.timeline(of: $0)) != false }
         directory?.histories = kept ?? []
         guard let held = directory?.unreplayable, let log = directory?.log else { return }
-        // Only a later record shows that the damaged one was ever complete. Without one, the copy is
-        // destroyed.
-        let whole = world.wal.whole(held)
-        guard world.wal.whole(world.wal.prefix(of: whole, upTo: LSN(whole.end.bytes - 1))).end <= log.end
-        else {
-            return
-        }
-        directory?.unreplayable = nil
-        if whole.end > log.end { machine.hasOlderData = true }
+        // Damage in a partial record leaves no trace, and does no harm.
+        if world.wal.whole(held).end <= log.end { directory?.unreplayable = nil }
     }
 
     /// A restarted standby fetches the damaged record again. Replay then goes on through the rest of its own

@@ -25,7 +25,7 @@ final class PostgresModel {
         var unreplayable: Log?
         /// The starts of the later timelines whose history files are there, oldest first.
         var histories: [Log] = []
-        /// Where pg_resetwal has begun the WAL anew.
+        /// Where pg_resetwal has started the WAL over.
         var origin: LSN?
     }
 

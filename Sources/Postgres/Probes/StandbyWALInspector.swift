@@ -25,7 +25,7 @@ struct StandbyWALInspector {
         case intact(end: WALPosition)
         /// Nothing follows, or the beginning of a record whose rest has not arrived.
         case absent
-        case unreplayable(upTo: WALPosition)
+        case unreplayable(upTo: WALPosition, mayBeTorn: Bool = false)
     }
 
     /// How long Postgres may keep failing to read a record whose checksum matches, before that record counts
@@ -38,11 +38,13 @@ struct StandbyWALInspector {
     private var checked: (received: LSN?, next: NextRecord)?
     private var refusedSince: Instant?
     private var stuckAt: WALPosition?
+    /// It is read once, because the WAL can't be reset while Postgres runs.
+    private var origin: LSN??
     private var filesWarning = ThrottledWarning()
 
     init(_ instance: PostgresInstance) { wal = WALDirectory(instance.dataDirectory) }
 
-    /// Whether replay stood still before an intact record at the last look.
+    /// Whether replay had made no progress before an intact record at the last check.
     var isStalled: Bool { if case .intact = checked?.next { true } else { false } }
 
     /// Adds the WAL positions to a `report` that already has the state of the gate.
@@ -57,15 +59,17 @@ struct StandbyWALInspector {
         case nil: break
         case .intact?: report.hasReplayedAll = false
         case .absent?: report.hasReplayedAll = isClosed
-        case .unreplayable(let last)?:
+        case .unreplayable(let last, let mayBeTorn)?:
             let start = try stuckAt ?? positionOfReplay(at: facts.replayed ?? end, facts)
             stuckAt = start
             report.unreplayable = UnreplayableWAL(start: start, end: last, wasReceived: end > start.lsn)
+            report.unreplayable?.mayBeTorn = mayBeTorn
             if isClosed { (position, report.hasReplayedAll) = (start, true) }
         }
         report.position = position
         guard isClosed else { return }
-        report.walOrigin = try wal.origin(segmentBytes: facts.segmentBytes)
+        if origin == nil { origin = .some(try wal.origin(segmentBytes: facts.segmentBytes)) }
+        report.walOrigin = origin ?? nil
         // If the standby has received nothing since it started, pg_wal may hold WAL beyond `end`, unless
         // replay has got to the end.
         guard facts.received != nil || report.hasReplayedAll else {
@@ -102,11 +106,11 @@ struct StandbyWALInspector {
     private mutating func nextRecord(_ facts: ServerStatusRow, _ replay: ReplayState?, isClosed: Bool) throws
         -> NextRecord?
     {
-        let standsStill = facts.replayed == lastReplayed
-        if !standsStill { (lastReplayed, checked, refusedSince, stuckAt) = (facts.replayed, nil, nil, nil) }
+        let isUnchanged = facts.replayed == lastReplayed
+        if !isUnchanged { (lastReplayed, checked, refusedSince, stuckAt) = (facts.replayed, nil, nil, nil) }
         let isAtRest = isClosed && replay?.seemsExhausted == true
         guard let replayed = facts.replayed,
-            facts.received.map({ $0 > replayed && (standsStill || isAtRest) }) ?? isAtRest
+            facts.received.map({ $0 > replayed && (isUnchanged || isAtRest) }) ?? isAtRest
         else { return nil }
         if checked == nil || !isStalled && checked?.received != facts.received {
             checked = (facts.received, try read(after: replayed, facts))
@@ -132,7 +136,11 @@ struct StandbyWALInspector {
             return .intact(end: WALPosition(timeline: end.timeline, lsn: LSN(record.end)))
         }
         if facts.received != nil { return .unreplayable(upTo: end) }
-        return try wal.endOfRecords(beyond: end, segmentBytes: size).map(NextRecord.unreplayable) ?? .absent
+        if let last = try wal.endOfRecords(beyond: end, segmentBytes: size) {
+            return .unreplayable(upTo: last)
+        }
+        guard let last = try reader.endOfWrittenRecord(after: replayed.bytes) else { return .absent }
+        return .unreplayable(upTo: WALPosition(timeline: end.timeline, lsn: LSN(last)), mayBeTorn: true)
     }
 
     /// Returns the position at which replay is stuck. A Postgres that aims at a new timeline, but has none of

@@ -47,15 +47,23 @@ extension WALDirectory {
 
     /// Reads all WAL that a start on this stopped data directory would replay. Returns the WAL that replay
     /// would not reach, or nil if it would reach the end.
-    func unreplayable(after control: ControlData, cancellation: Cancellation) throws -> UnreplayableWAL? {
+    ///
+    /// - Parameter known: an LSN up to which the WAL was seen to be written.
+    func unreplayable(after control: ControlData, knownToReach known: LSN? = nil, cancellation: Cancellation)
+        throws -> UnreplayableWAL?
+    {
         let (size, newest) = (control.segmentBytes, try forks(after: control).last?.child ?? control.timeline)
         var reader = try reader(on: newest, segmentBytes: size, cancellation: cancellation)
         let end = LSN(try reader.endOfRecords(from: control.redo.bytes))
         let timeline = try timeline(atEnd: end, segmentBytes: size, knownToBe: control.checkpointTimeline)
         let start = WALPosition(timeline: timeline, lsn: end)
-        return try endOfRecords(beyond: start, segmentBytes: size).map {
-            UnreplayableWAL(start: start, end: $0, wasReceived: false)
+        var last = try endOfRecords(beyond: start, segmentBytes: size)
+        if last == nil, let known,
+            try PartialWALRecord(at: start, in: self, segmentBytes: size)?.end ?? end < known
+        {
+            last = WALPosition(timeline: timeline, lsn: known)
         }
+        return last.map { UnreplayableWAL(start: start, end: $0, wasReceived: false) }
     }
 
     /// Returns the LSN of the oldest record if it has no predecessor, and otherwise nil.

@@ -249,6 +249,9 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     /// The points at which the cluster's history branched off each former timeline, for a delayed standby.
     /// Before Postgres starts, WAL beyond these points that is not replayed yet is set aside.
     public var forksToCut: [WALPosition] = []
+    /// For the start of a primary: how far the agent has seen its WAL reach. Crash recovery must get that
+    /// far.
+    public var knownWALEnd: LSN?
 }
 
 /// The result of a `PostgresOperation`. It always includes a new report of the state of Postgres, even if the

@@ -181,6 +181,8 @@ public struct UnreplayableWAL: Hashable, Codable, Sendable, CustomStringConverti
     /// Whether the running Postgres has received this WAL. If so, it does not fetch it again before a
     /// restart.
     public var wasReceived: Bool
+    /// Whether only the last record is damaged, as it is when a crash has interrupted a write.
+    public var mayBeTorn = false
 
     public init(start: WALPosition, end: WALPosition, wasReceived: Bool) {
         (self.start, self.end, self.wasReceived) = (start, end, wasReceived)

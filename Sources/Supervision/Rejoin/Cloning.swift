@@ -159,6 +159,9 @@ extension Node {
     fileprivate mutating func giveUpData(_ record: LocalDataRecord, because reason: String) {
         rejoin.dataGivenUp(for: record.state)
         space.full.dataGivenUp()
+        if document?.isReset(postgres.report) == true {
+            self.record(.note, .warning, "\(me) gives up its data, because \(ClusterDocument.resetText)")
+        }
         self.record(record.state == .rewinding ? .rewinding : .cloning, .notice, "\(me): \(reason)")
         write(record)
     }

@@ -69,6 +69,10 @@ import Testing
             let found = try wal.unreplayable(after: control, cancellation: Cancellation())
             #expect(
                 found?.start.lsn.bytes == records[index - 1].end && found?.end.lsn.bytes == records.last?.end)
+            if place >= records[index].start + 16, records[index].start % 8192 <= 8192 - 24 {
+                var reader = try wal.reader(on: 1, segmentBytes: size)
+                #expect(try reader.endOfWrittenRecord(after: records[index - 1].end) == records[index].end)
+            }
             try Files.overwrite(file, at: place % size, with: byte)
         }
         let last = records[records.count - 2]
@@ -77,6 +81,12 @@ import Testing
         #expect(
             try wal.unreplayable(after: control, cancellation: Cancellation())?.end.lsn.bytes
                 == records.last?.end)
+        try primary.shell("truncate -s \(size) \(name)")
+        let known = LSN(last.end)
+        #expect(try wal.unreplayable(after: control, cancellation: Cancellation()) == nil)
+        #expect(
+            try wal.unreplayable(after: control, knownToReach: known, cancellation: Cancellation())?.end.lsn
+                == known)
         try primary.shell("mv ../whole \(name)")
     }
 

@@ -46,7 +46,8 @@ struct StartPrimary {
     private func checkWAL(in context: OperationContext) throws {
         let control = try ControlData.read(context.instance)
         guard control.state != .shutDown,
-            let damage = try context.wal.unreplayable(after: control, cancellation: context.cancellation)
+            let damage = try context.wal.unreplayable(
+                after: control, knownToReach: configuration.knownWALEnd, cancellation: context.cancellation)
         else { return }
         throw PermanentFailure("\(damage)")
     }

@@ -202,7 +202,10 @@ extension Node {
             term: owed.term, verdict: verdict, dataState: store.data.state, unpromotable: unpromotable,
             isLastPrimary: document?.primary?.member == me, lastPrimary: peers.lastPrimary)
         answer.begunRecordEnd = postgres.report?.begunRecordEnd
-        answer.unreplayableUpTo = postgres.report?.unreplayable?.end
+        // A primary's last write is often torn by its crash, and it has acknowledged nothing in that write.
+        if let found = postgres.report?.unreplayable, !found.mayBeTorn || !answer.isLastPrimary {
+            answer.unreplayableUpTo = found.end
+        }
         if document?.isReset(postgres.report) == true { answer.isReset = true }
         complete(&answer)
         if case .pending = verdict, let end = frozenEndInFiles { answer.stillReplays(upTo: end) }

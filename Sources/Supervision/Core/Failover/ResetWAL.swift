@@ -4,9 +4,9 @@ import Consensus
 /// timeline and usually gets a higher LSN, but it continues nothing, and the data beside it may lack any
 /// commit.
 extension ClusterDocument {
-    static let resetText = "its WAL begins anew in the middle of a timeline, as it does after pg_resetwal"
+    static let resetText = "its WAL starts over in the middle of a timeline, as it does after pg_resetwal"
 
-    /// Returns whether the WAL in `report` begins anew at a later LSN than its timeline is known to have
+    /// Returns whether the WAL in `report` starts over at a later LSN than its timeline is known to have
     /// reached.
     func isReset(_ report: PostgresReport?) -> Bool {
         guard let origin = report?.walOrigin, report?.systemIdentifier == systemIdentifier,
@@ -23,7 +23,7 @@ extension ClusterDocument {
     }
 
     /// Returns the document in which the timeline that the cluster started on is known to have reached `lsn`.
-    /// WAL that begins anew before that LSN comes from initdb or pg_upgrade, or is older than the cluster.
+    /// WAL that starts over before that LSN comes from initdb or pg_upgrade, or is older than the cluster.
     func recordingStart(at lsn: LSN?) -> ClusterDocument {
         var next = self
         if let last = lineages.indices.last { next.lineages[last].startLSN = lsn }

@@ -33,7 +33,7 @@ struct LocalPostgresState: Sendable {
     private(set) var stuckSince: Instant?
     /// The furthest position that the local WAL was seen to have, since an operation last had reason to
     /// shorten it.
-    private var reached: WALPosition?
+    private(set) var reached: WALPosition?
     /// Whether any Postgres process exists according to the guard; nil while the guard does not answer.
     private var isAlive: Bool?
 
@@ -45,8 +45,8 @@ struct LocalPostgresState: Sendable {
         if let known = report?.takenAt, known > new.takenAt { return false }
         if new.systemIdentifier != nil, new.systemIdentifier != report?.systemIdentifier { reached = nil }
         let new = reached.map(new.accounting) ?? new
-        if [.standby, .primary].contains(new.state), let position = new.position,
-            reached.map(position.isBeyond) != false
+        if let position = new.position,
+            new.state == .primary || new.state == .standby && reached.map(position.isBeyond) != false
         {
             reached = position
         }
@@ -56,7 +56,7 @@ struct LocalPostgresState: Sendable {
         return true
     }
 
-    mutating func walMayShrink() { reached = nil }
+    mutating func walMayHaveShrunk() { reached = nil }
 
     mutating func guardChanged(isAlive: Bool?) {
         self.isAlive = isAlive
@@ -156,9 +156,11 @@ extension PostgresReport {
     fileprivate func accounting(for reached: WALPosition) -> PostgresReport {
         var report = self
         if endInFiles?.lsn ?? reached.lsn < reached.lsn { report.endInFiles = nil }
+        // A partial record explains the difference, and so does damage that is reported already.
+        let explained = unreplayable.map { $0.mayBeTorn ? .zero : $0.end.lsn } ?? begunRecordEnd
         guard state == .standby, gate == .closed, hasReplayedAll, let end = finalWALPosition,
             end.timeline <= reached.timeline,
-            max(end.lsn, begunRecordEnd ?? .zero, unreplayable?.end.lsn ?? .zero) < reached.lsn
+            max(end.lsn, explained ?? .zero) < reached.lsn
         else { return report }
         report.unreplayable = UnreplayableWAL(
             start: end, end: reached, wasReceived: unreplayable?.wasReceived == true)

@@ -69,7 +69,8 @@ extension Rule {
                 && node.mayTry(.startPrimary)
         },
         action: { node in
-            guard let configuration = node.managedConfiguration(asPrimary: true) else { return .wait(nil) }
+            guard var configuration = node.managedConfiguration(asPrimary: true) else { return .wait(nil) }
+            configuration.knownWALEnd = node.postgres.reached?.lsn
             return .order(.startPrimary(configuration))
         })
 
