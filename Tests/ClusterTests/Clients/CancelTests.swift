@@ -239,7 +239,7 @@ extension RealPostgres.VersionTests {
                 let told = try client.cancel(
                     "insert into t values (1)", waitingFor: "SyncRep", at: old.entrance, through: new.entrance
                 )
-                #expect(told == "closed")
+                #expect(told == "error 57P01")
                 for process in walsenders { Processes.signal(SIGCONT, process) }
                 let session = try Session(primary.database, within: .seconds(10))
                 try session.run("insert into t values (2)", within: Arena.timeout)
