@@ -7,7 +7,8 @@ extension PostgresModel {
     /// Whether Postgres asks for no more WAL that it could use, because it believes that it has the damaged
     /// record.
     var isStuckAtDamage: Bool {
-        guard let server, directory?.unreplayable != nil else { return false }
+        guard let server, let directory, let held = directory.unreplayable, held.end > directory.log.end
+        else { return false }
         return server.hasReceived && world.now >= server.damageHiddenUntil
     }
 
@@ -24,7 +25,7 @@ extension PostgresModel {
     /// Postgres ends its stream at a record that it can't read. It panics if the segment of the fork is
     /// missing.
     func noticeFlaw() {
-        guard isStuckAtDamage, directory?.unreplayable != directory?.log else { return }
+        guard isStuckAtDamage else { return }
         server?.hasGap == true ? kill() : endReceiver()
     }
 
