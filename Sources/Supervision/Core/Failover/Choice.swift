@@ -100,12 +100,9 @@ extension Node {
             : bestWALSource(positions, beyond: eligible.position, document, promotion, isBound: isBound)
         if let fuller, document.isOnUnconfirmedTimeline(fuller.position, of: fuller.member) {
             // Only the member whose unfinished promotion created a timeline may continue from that timeline.
-            if isBound {
-                return .wait(
-                    "only \(fuller.member) may become the primary, because an unfinished promotion of "
-                        + "\(fuller.member) has already started timeline \(fuller.position.timeline)"
-                )
-            }
+            return .wait(
+                "only \(fuller.member) may become the primary, because an unfinished promotion of "
+                    + "\(fuller.member) has already started timeline \(fuller.position.timeline)")
         } else if let fuller, eligible.member == me {
             return .pull(from: fuller.member, fuller.position)
         }

@@ -44,6 +44,8 @@ extension Node {
     ) -> (member: MemberID, position: WALPosition)? {
         var best: (member: MemberID, position: WALPosition)?
         for (member, theirs) in frozen where document.isFresher(theirs, than: best?.position ?? position) {
+            // The timeline of an unfinished promotion can't be fetched, but another member's WAL may be.
+            if !isBound, document.isOnUnconfirmedTimeline(theirs, of: member) { continue }
             let isOpenToAsk =
                 !promotion.pulled.contains(member) || (isPulling && promotion.pull?.from == member)
             let isNear = document.member(member)?.region == document.primaryRegion
