@@ -57,8 +57,9 @@ extension Setting {
                 loses none, because each commit waits until enough standbys have it. If too few standbys \
                 respond, commits block until they are back. 'quorum' is the same, except that commits block \
                 only for the time set by sync_drop. The primary then continues without those standbys, and \
-                automatic failover is disabled until they are back. 'auto' starts as 'off', and becomes \
-                'quorum' once three members in the primary region have a complete copy of the database.
+                automatic failover is disabled until they are back. 'auto' becomes 'quorum' as soon as a \
+                standby that could be promoted has caught up. Until then commits do not wait, and there is \
+                no automatic failover.
                 """),
         Setting(
             "maximum_lag_on_failover", \.maximumLagOnFailover, .size(0...(1 << 40)), in: .failover,

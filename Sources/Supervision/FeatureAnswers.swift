@@ -119,9 +119,6 @@ extension Node {
         view.hasCascades && wantedCascade(of: member, document) != nil
     }
 
-    /// Returns whether `member` has valid data and streams from another standby. Normally false.
-    func keepsUpIndirectly(_ member: MemberID) -> Bool { streamsByCascade(member) }
-
     /// Returns those of the suitable `members` that should form the synchronous set. Normally all of them.
     func narrowSyncCandidates(_ members: [MemberID], _ document: ClusterDocument) -> [MemberID] {
         spreadSyncMembers(members, document)

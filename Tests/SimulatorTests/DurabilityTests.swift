@@ -101,6 +101,21 @@ struct DurabilityTests {
         #expect(cluster.violation == nil, "\(cluster.traceTail)")
     }
 
+    @Test func autoPromotesNobodyWhoMayLackACommit() throws {
+        let cluster = Cluster(3) { options in
+            options.synchronousMode = .automatic
+            options.tags = ["b": ["nosync"], "c": ["nosync"]]
+        }
+        try #require(cluster.run(within: .seconds(60)) { $0.follows("b") && $0.follows("c") } != nil)
+        try #require(cluster.primary == "a" && writes(cluster))
+        cluster.isolate("a")
+        cluster.run(for: .seconds(10))
+        #expect(cluster.run(within: .seconds(60)) { $0.primary != nil } == nil)
+        cluster.heal()
+        #expect(cluster.run(within: .seconds(60)) { $0.primary != nil } != nil)
+        #expect(cluster.lostWrites == 0 && cluster.violation == nil, "\(cluster.traceTail)")
+    }
+
     @Test func whoIsTaggedNosyncCountsOnlyWhileItLeads() {
         let cluster = Cluster(3) { options in
             options.synchronousMode = .quorum

@@ -82,7 +82,9 @@ enum Settled {
                 && isCaughtUp(world.machine(member.id), with: primary)
         }.map(\.id)
         guard durability.isQuorum else {
-            return able.count < 3 ? nil : "three copies are there, and the mode is still auto"
+            let hasSuccessor =
+                able.contains { $0 != primary.id } && document.voters.isMajority { $0 != primary.id }
+            return hasSuccessor ? "a standby could take over, and the mode is still auto" : nil
         }
         func isNear(_ id: MemberID) -> Bool {
             let member = world.machine(id)?.settings.member

@@ -249,7 +249,7 @@ final class World {
         guard Settled.complaint(in: self) == nil, let document = newestCommitted?.document,
             !document.voters.isJoint, document.voters.current.count >= 3,
             copy.state.instance == machine.agent.durable.instance, copy.state.hard.committed != nil,
-            !(document.durability.isQuorum && document.durability.current.members == [machine.id])
+            document.durability.allowsLoss || document.commitHolders[0].members != [machine.id]
         else { return false }
         // Only an operator can readmit a member that starts over at another address than the one on record.
         guard document.member(machine.id)?.address == machine.settings.member.address else { return false }

@@ -264,8 +264,7 @@ struct PatroniImport {
             } else {
                 let advice =
                     ", so a failover may lose commits. If you set 'auto' below instead, replication "
-                    + "becomes synchronous once three members in the primary's region have a copy of "
-                    + "the data"
+                    + "becomes synchronous once a standby that could be promoted has caught up"
                 result.set("synchronous_mode", "off", from: origin + " is off" + advice)
             }
             for (key, value) in [("synchronous_mode_strict", strict), ("synchronous_node_count", count)]

@@ -126,7 +126,7 @@ struct RepmgrImport {
             result.remark(
                 .attention, nil,
                 "This Postgres has no synchronous_standby_names. By default, Matriarch turns on "
-                    + "synchronous replication once the primary region has three data members. To keep "
+                    + "synchronous replication once a standby could be promoted. To keep "
                     + "replication asynchronous, set synchronous_mode = 'off'.")
         case nil:
             result.remark(

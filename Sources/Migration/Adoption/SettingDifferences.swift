@@ -160,8 +160,8 @@ struct SettingDifferences {
         return "Matriarch's synchronous_mode is '\(mode)', so after the adoption "
             + ([
                 "off": "commits will not wait" + strict,
-                "auto": "replication is asynchronous until three members have a complete copy of the "
-                    + "data. After that it is synchronous, but can fall back to asynchronous when "
+                "auto": "replication is asynchronous until a standby that could be promoted has caught "
+                    + "up. After that it is synchronous, but can fall back to asynchronous when "
                     + "standbys fail"
                     + strict,
                 "quorum": "replication is asynchronous until a standby has joined the cluster. After that "

@@ -54,14 +54,6 @@ extension Node {
         return CascadeAssignment(member: member.id, source: source.id, timeline: primary.timeline)
     }
 
-    /// Returns whether `member` is a cascaded standby that is reachable, has valid data and is streaming.
-    func streamsByCascade(_ member: MemberID) -> Bool {
-        guard document?.cascades.contains(where: { $0.member == member }) == true, isReachable(member),
-            let heard = peers.report(of: member)?.report
-        else { return false }
-        return heard.dataState == .valid && heard.streaming
-    }
-
     /// The list of cascades after the next change, with a message for the event log; nil if no change is due.
     /// Each change adds or removes one cascade.
     fileprivate var nextCascades: (cascades: [CascadeAssignment], text: String)? {

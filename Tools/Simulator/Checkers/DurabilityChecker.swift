@@ -35,7 +35,7 @@ struct DurabilityChecker: Checker {
             // In mode `off` a primary that was replaced may tell clients what nobody promised to keep.
             guard let document = world.newestCommitted?.document, !world.isLeftBehind(machine),
                 document.primary?.member == machine.id
-                    || document.durability.isQuorum && !isGivenUp
+                    || !document.durability.allowsLoss && !isGivenUp
             else { return nil }
             while known.count <= log.branch { known.append(nil) }
             known[log.branch] = max(known[log.branch] ?? .zero, log.end)
@@ -77,7 +77,7 @@ struct DurabilityChecker: Checker {
         }
         guard !missing.isEmpty else { return nil }
         for part in missing { known[part.branch] = nil }
-        guard let document = world.newestCommitted?.document, document.durability.isQuorum,
+        guard let document = world.newestCommitted?.document, !document.durability.allowsLoss,
             document.pendingOverride == nil
         else { return nil }
         if world.machines.contains(where: \.hasOlderData) { return nil }

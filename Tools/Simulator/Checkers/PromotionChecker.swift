@@ -93,7 +93,7 @@ struct PromotionChecker: Checker {
             return mine.lsn < end.lsn
                 ? "\(machine.id) is promoted at \(mine), before the source's \(end)" : nil
         }
-        if before.durability.isQuorum { return countCopies(machine, counted, before, world) }
+        if !before.durability.allowsLoss { return countCopies(machine, counted, before, world) }
         let known =
             answers.compactMap(\.answer.lastPrimary).filter { isInHistory($0, of: nil, before) }.map(\.lsn)
             .max()
@@ -108,14 +108,14 @@ struct PromotionChecker: Checker {
     /// began.
     private func rank(_ position: WALPosition, of member: MemberID, _ before: ClusterDocument) -> WALPosition
     {
-        guard !before.durability.isQuorum, before.isOnUnconfirmedTimeline(position, of: member),
+        guard before.durability.allowsLoss, before.isOnUnconfirmedTimeline(position, of: member),
             let parent = before.currentLineage?.parent, let start = before.currentLineage?.startLSN
         else { return position }
         return WALPosition(timeline: parent, lsn: start)
     }
 
-    /// In quorum mode enough standbys must be frozen for every acknowledged write to be among them, or one
-    /// member has all of the last primary's WAL.
+    /// In every mode but `off`, enough standbys must be frozen for every acknowledged write to be among them,
+    /// or one member has all of the last primary's WAL.
     private func countCopies(
         _ machine: Machine, _ answers: [Answer], _ before: ClusterDocument, _ world: World
     ) -> String? {
@@ -136,7 +136,7 @@ struct PromotionChecker: Checker {
         {
             return nil
         }
-        for rule in before.durability.syncSets {
+        for rule in before.commitHolders {
             let there = rule.members.count { copies.contains($0) }
             if there >= rule.members.count - rule.acknowledgements { continue }
             return "\(machine.id) is promoted with \(there) copies frozen of \(rule)"

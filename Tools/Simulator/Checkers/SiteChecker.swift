@@ -14,6 +14,9 @@ final class SiteChecker: Checker {
         var promotedWith: Log?
         var isFollowing = false
         var isLeaving = false
+        /// What the other site owed when the leader accepted `cluster promote`. No command can warn of a
+        /// later write.
+        var owedAtCommand: [Log]?
         /// A command has warned that the site gives up the writes that the other site lacks.
         var isLossAnnounced = false
         /// `cluster promote --force` has warned here since the site last began to follow.
@@ -42,10 +45,17 @@ final class SiteChecker: Checker {
                 return "\(machine.id) acknowledges a write despite standby_source"
             }
             // In mode `off` a primary that was replaced may acknowledge what nobody promised to keep.
-            if document.primary?.member == machine.id || document.durability.isQuorum { owe(log, at: world) }
+            if document.primary?.member == machine.id || !document.durability.allowsLoss {
+                owe(log, at: world)
+            }
             return nil
         case .promoted(let machine, _, let log): return promoted(machine, log, document, beside: other)
-        case .persisting(let machine, _): return committed(document, by: machine, beside: other)
+        case .persisting(let machine, let state):
+            if machine.agent.node?.isLeader == true, !self[world].isLeaving {
+                let isAccepted = state.hard.accepted?.document.source?.end != nil
+                self[world].owedAtCommand = isAccepted ? self[world].owedAtCommand ?? self[other].logs : nil
+            }
+            return committed(document, by: machine, beside: other)
         default: return nil
         }
     }
@@ -55,8 +65,8 @@ final class SiteChecker: Checker {
     }
 
     /// The first write that `site` owes and none of the logs holds.
-    func missing(of site: World, in logs: [Log]) -> WALPosition? {
-        self[site].logs.first { owed in !logs.contains { site.wal.contains(owed, in: $0) } }
+    func missing(of site: World, owing: [Log]? = nil, in logs: [Log]) -> WALPosition? {
+        (owing ?? self[site].logs).first { owed in !logs.contains { site.wal.contains(owed, in: $0) } }
             .map(site.wal.position)
     }
 
@@ -69,7 +79,7 @@ final class SiteChecker: Checker {
             for owed in self[other].logs where world.wal.contains(owed, in: log) { owe(owed, at: world) }
         }
         guard let lost = missing(of: world, in: [log]) else { return nil }
-        if document.durability.isQuorum {
+        if !document.durability.allowsLoss {
             return "\(machine.id) is promoted without the writes up to \(lost)"
         }
         for owed in self[world].logs where !world.wal.contains(owed, in: log) {
@@ -84,8 +94,11 @@ final class SiteChecker: Checker {
             document.followsSource, document.source?.end != nil
         )
         if document.refusesWrites { self[world].mustStayClosed = false }
+        if self[world].isLeaving { self[world].owedAtCommand = nil }
         if self[world].isLeaving, !before.isLeaving, !before.isForced,
-            let lost = missing(of: other, in: world.machines.compactMap { $0.postgres.directory?.log })
+            let lost = missing(
+                of: other, owing: before.owedAtCommand,
+                in: world.machines.compactMap { $0.postgres.directory?.log })
         {
             return "the site is promoted without the writes up to \(lost), and no command has warned of it"
         }

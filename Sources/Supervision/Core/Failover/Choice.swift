@@ -73,11 +73,14 @@ extension Node {
                 "before a promotion, a majority of the voters must stop replication and report their "
                     + "WAL position; waiting for \(missing(document, promotion))")
         }
-        let isBound = document.durability.isQuorum && override == nil
+        let isBound = !document.durability.allowsLoss && override == nil
         let positions = usablePositions(document, promotion, override)
         let best = freshest(positions, document)
         let able = positions.filter { isEligible($0.0, document, promotion, override) }
         let eligible = successor(among: able, document, promotion)
+        if able.isEmpty, let advice = adviceToResetVoter(positions.map(\.0), promotion) {
+            return .wait(advice)
+        }
         if isBound, let reason = missingSyncMembers(positions, document, promotion) {
             return .wait(reason)
         }
@@ -126,7 +129,7 @@ extension Node {
     /// WAL that was reset is continued only if the cluster has no other data member, or if an operator has
     /// forced the failover and has named that member or has no other.
     ///
-    /// With asynchronous replication, an unfinished promotion may have chosen its member while a member with
+    /// In mode `off`, an unfinished promotion may have chosen its member while a member with
     /// more WAL was unreachable. No client has written on its timeline, so its member ranks by the position
     /// at which the promotion began. It can't fetch WAL either, so it is left out if another member can take
     /// over with more.
@@ -140,7 +143,7 @@ extension Node {
         }
         if !chosenDespiteReset.isEmpty { return chosenDespiteReset }
         let others = frozen.filter { !document.isOnUnconfirmedTimeline($1, of: $0) }
-        guard !document.durability.isQuorum, others.count < frozen.count,
+        guard document.durability.allowsLoss, others.count < frozen.count,
             let begun = document.currentLineage?.start
         else { return frozen }
         let able = others.filter { isEligible($0.0, document, promotion, override) }
@@ -221,17 +224,21 @@ extension Node {
             (frozen.contains(member) ? answer.unpromotable : answer.flaw).map { "\(member): \($0)" }
         }
         let why = barred.isEmpty ? "" : " (\(barred.joined(separator: "; ")))"
-        if let heir = frozen.first(where: { document?.voters.contains($0) == false }),
-            promotion.answer(of: me)?.isReset == true, isAlone
-        {
-            return "\(me) is the only voter, but \(ClusterDocument.resetText). To continue with the data "
-                + "of \(heir), stop matriarchd on \(me), run `matriarch quorum force` on \(heir), "
-                + "and start matriarchd again"
-        }
         return
             "no member can be promoted now. Each one that responded has no usable data or is ruled "
             + "out\(why). Bring back a suitable member. If a member is ruled out only by its tags, "
             + "`matriarch failover --force` shows how to promote it"
+    }
+
+    /// Returns how to continue with another member's data, if this member is the only voter and its WAL was
+    /// reset.
+    private func adviceToResetVoter(_ frozen: [MemberID], _ promotion: PromotionProgress) -> String? {
+        guard let heir = frozen.first, promotion.answer(of: me)?.isReset == true, heir != me, isAlone else {
+            return nil
+        }
+        return "\(me) is the only voter, but \(ClusterDocument.resetText). To continue with the data "
+            + "of \(heir), stop matriarchd on \(me), run `matriarch quorum force` on \(heir), "
+            + "and start matriarchd again"
     }
 
     /// Whether `member` should be promoted rather than `other`, when both have the same WAL position. The

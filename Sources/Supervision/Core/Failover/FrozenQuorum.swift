@@ -1,6 +1,6 @@
 import Consensus
 
-/// Checks, with synchronous replication, that a failover can't lose an acknowledged write (protocol:
+/// Checks, in every mode but `off`, that a failover can't lose an acknowledged write (protocol:
 /// Durability). The *frozen* members, which have stopped replication and reported where their WAL ends, must
 /// be certain to hold every such write.
 extension Node {
@@ -24,7 +24,7 @@ extension Node {
         }
         if syncMembers.contains(where: { isIntactLastPrimary($0.0, $0.1, document) }) { return nil }
         let holders = syncMembers.map(\.0) + divergedSyncHolders(before: syncMembers, document, promotion)
-        for syncSet in document.durability.syncSets {
+        for syncSet in document.commitHolders {
             let here = syncSet.members.filter(holders.contains)
             guard here.count < syncSet.frozenNeeded else { continue }
             let away = syncSet.members.filter { !here.contains($0) }.map { absence($0, promotion) }
@@ -64,7 +64,7 @@ extension Node {
     func mayHoldAcknowledged(
         _ member: MemberID, _ position: WALPosition, _ document: ClusterDocument
     ) -> Bool {
-        document.countsOn(member) || document.primary?.member == member
+        document.commitHolders.contains { $0.members.contains(member) } || document.primary?.member == member
             || holdsFinal([(member, position)], document)
     }
 

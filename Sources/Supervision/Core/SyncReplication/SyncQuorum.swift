@@ -8,8 +8,8 @@ public import Consensus
 public struct SyncQuorum: Hashable, Codable, Sendable {
     /// The value of the setting `synchronous_mode`.
     public enum Mode: String, Hashable, Codable, Sendable {
-        /// The mode behaves like `off` until three members have valid data, and then changes to `quorum`
-        /// permanently.
+        /// Commits wait for no standby, and no standby is promoted that may lack one. The mode changes to
+        /// `quorum` permanently as soon as a standby could take over.
         case automatic = "auto"
         case off = "off"
         case quorum = "quorum"
@@ -48,7 +48,9 @@ public struct SyncQuorum: Hashable, Codable, Sendable {
     /// mode keeps as a minimum. Nil if none has been recorded.
     public var floor: Int?
 
-    /// Whether the mode guarantees that an acknowledged commit survives a failover.
+    /// Whether a failover may lose acknowledged commits without an operator's consent.
+    public var allowsLoss: Bool { mode == .off }
+    /// Whether the mode has commits wait for the standbys of the synchronous set.
     public var isQuorum: Bool { mode == .quorum || mode == .quorumStrict }
     /// Whether every commit must reach at least one standby before it is acknowledged.
     var waitsForStandby: Bool { isQuorum && current.acknowledgements > 0 && target.acknowledgements > 0 }
@@ -79,6 +81,15 @@ extension ClusterDocument {
         if needed == 0 { return .none }
         let names = syncSet.members.filter { $0 != me }.compactMap { synchronousName(of: $0) }.sorted()
         return names.count < needed ? .placeholder : .any(needed, names)
+    }
+
+    /// The sets that hold the acknowledged commits, unless the mode is `off`. In mode `auto` only the last
+    /// member that has run as the primary is certain to have them.
+    public var commitHolders: [SyncQuorum.SyncSet] {
+        guard durability.mode == .automatic, let last = lineages.last(where: { $0.status == .open }) else {
+            return durability.syncSets
+        }
+        return [SyncQuorum.SyncSet([last.member])]
     }
 
     /// Whether `member` is in the synchronous set, and no change of the set is in progress.

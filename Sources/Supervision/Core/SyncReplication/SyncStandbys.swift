@@ -143,14 +143,14 @@ extension Node {
         return flushed.behind(mine.lsn) <= SyncQuorum.readyLag
     }
 
-    /// Whether the primary region has three members with valid data, which is the condition on which mode
-    /// `auto` changes to `quorum`. A member counts even if its tags forbid it to be the primary or a
-    /// synchronous standby.
-    private func hasThreeValidMembers(_ document: ClusterDocument) -> Bool {
-        document.members.count { member in
-            member.kind == .data && !member.isLeaving && member.region == document.primaryRegion
-                && (member.id == me || keepsUp(member.id) || keepsUpIndirectly(member.id))
-        } >= 3
+    /// Whether one of `members` could be elected and promoted after the loss of this primary, which is the
+    /// condition on which mode `auto` changes to `quorum`. A vote that is lent for a switchover does not
+    /// count.
+    private func hasSuccessor(among members: [MemberID], _ document: ClusterDocument) -> Bool {
+        guard document.loan == nil, document.voters.isMajority({ $0 != me }) else { return false }
+        return members.contains { member in
+            member != me && document.voters.contains(member) && document.member(member)?.neverLeads == false
+        }
     }
 
     /// The synchronous set that suits the current state of the members; nil when the set should not be
@@ -168,7 +168,7 @@ extension Node {
         let syncSet = document.syncSet(of: narrowSyncCandidates(members, document))
         if durability.mode == .automatic {
             if settings.unfitForQuorum != nil { return nil }
-            return members.count >= 3 || hasThreeValidMembers(document) ? syncSet : nil
+            return members.count >= 3 || hasSuccessor(among: members, document) ? syncSet : nil
         }
         return syncSet == durability.current ? nil : syncSet
     }

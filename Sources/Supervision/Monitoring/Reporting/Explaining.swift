@@ -293,8 +293,8 @@ extension ReadinessFault {
 extension SyncQuorum {
     /// A phrase that says whether a failover can lose acknowledged writes in this synchronous mode.
     fileprivate var failoverDataLossText: String {
-        isQuorum
-            ? "no acknowledged write is lost"
-            : "the newest acknowledged writes may be lost (synchronous_mode is \(mode.rawValue))"
+        allowsLoss
+            ? "the newest acknowledged writes may be lost (synchronous_mode is \(mode.rawValue))"
+            : "no acknowledged write is lost"
     }
 }
