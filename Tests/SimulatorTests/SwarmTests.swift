@@ -1,6 +1,7 @@
 import Consensus
 import Platform
 import Simulator
+import Supervision
 import TestSupport
 import Testing
 
@@ -13,8 +14,11 @@ struct SwarmTests {
     }
 
     /// A run that once found a fault. It has no shortages, which would send it down another path.
-    private func regression(_ seed: UInt64, minutes: Int64, setup: Options.Setup = .cluster) -> Simulation {
+    private func regression(
+        _ seed: UInt64, minutes: Int64, setup: Options.Setup = .cluster, mode: SyncQuorum.Mode? = nil
+    ) -> Simulation {
         var options = Options.swarm(seed: seed, setup: setup)
+        options.synchronousMode = mode ?? options.synchronousMode
         options.faults[.runShort] = nil
         var simulation = Simulation(seed: seed, options: options)
         simulation.length = .seconds(minutes * 60)
@@ -22,7 +26,7 @@ struct SwarmTests {
     }
 
     @Test func aPromotionThatBeganBeforeAPartialRecordAndFailedIsRewound() {
-        let outcome = regression(224_966_469, minutes: 1).run()
+        let outcome = regression(224_966_469, minutes: 1, mode: .off).run()
         #expect(outcome.violation == nil)
         #expect(outcome.rewinds > 0)
     }

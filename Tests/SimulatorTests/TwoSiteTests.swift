@@ -181,7 +181,11 @@ import Testing
     @Test func aSiteThatHasAlwaysHadTheSettingStaysClosedBesideItsSuccessor() throws {
         let sites = try Sites()
         try sites.move(from: sites.first)
+        // The second site's last writes get no further.
+        sites.first.network.separate(sites.first.machines, from: sites.second.machines)
+        sites.run(for: .seconds(5))
         for machine in sites.second.machines { machine.crash() }
+        sites.first.network.heal()
         try sites.promote(sites.first, force: true)
         for machine in sites.second.machines { machine.boot() }
         sites.expectClosed(sites.second)

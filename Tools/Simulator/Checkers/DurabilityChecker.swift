@@ -32,10 +32,13 @@ struct DurabilityChecker: Checker {
             if machine.isSource, world.isSourceForced { return nil }
             if let end = rolledBackEnds[log.branch], log.end <= end { return nil }
             let isGivenUp = givenUp.contains(log.branch) && machine.postgres.waitsForNoStandby
+            // Mode `auto` promises nothing for the writes of a foreign source.
+            let durability = world.newestCommitted?.document.durability
+            let isPromised = machine.isSource ? durability?.isQuorum == true : durability?.allowsLoss == false
             // In mode `off` a primary that was replaced may tell clients what nobody promised to keep.
             guard let document = world.newestCommitted?.document, !world.isLeftBehind(machine),
                 document.primary?.member == machine.id
-                    || !document.durability.allowsLoss && !isGivenUp
+                    || isPromised && !isGivenUp
             else { return nil }
             while known.count <= log.branch { known.append(nil) }
             known[log.branch] = max(known[log.branch] ?? .zero, log.end)
