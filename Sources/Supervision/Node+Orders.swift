@@ -50,6 +50,8 @@ extension Node {
         switch job.order {
         case .promote(let plan): concludePromotion(plan, outcome)
         case .follow(let upstream):
+            // Postgres runs, even if the order that started it was reported as failed.
+            if succeeded { jobs.postgresStarted() }
             if succeeded {
                 postgres.nowFollows(upstream)
                 forgetLostBranches()

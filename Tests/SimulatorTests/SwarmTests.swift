@@ -44,6 +44,11 @@ struct SwarmTests {
         #expect(simulation(757_786_405, minutes: 2, setup: .clones).run().violation == nil)
     }
 
+    @Test(.tags(.longSweep), arguments: [1432, 1492] as [UInt64])
+    func aSiteThatLeftItsSourceAmidARecordIsPromotedAfterARestart(seed: UInt64) {
+        #expect(simulation(seed, minutes: 10, setup: .sites).run().violation == nil)
+    }
+
     @Test(.tags(.longSweep)) func theAllowedLagAppliesAfterAnInterruptedPromotion() {
         #expect(simulation(757_786_471, minutes: 10).run().violation == nil)
     }

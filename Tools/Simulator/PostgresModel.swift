@@ -411,7 +411,11 @@ final class PostgresModel {
             report.finalWALPosition = report.position
             report.forks = world.wal.forks(leadingTo: directory.log).suffix(TimelineFork.mostRecorded)
             report.hasReplayedAll = true
-            if whole != position { report.begunRecordEnd = position.lsn }
+            if whole != position {
+                report.begunRecordEnd = world.wal.branches[directory.log.branch].ends.first {
+                    $0 > position.lsn
+                }
+            }
         }
         report.archives = world.options.archives
         describeReplay(&report)

@@ -349,7 +349,8 @@ extension Node {
         _ choice: (member: MemberID, position: WALPosition), _ best: WALPosition, _ document: ClusterDocument,
         _ promotion: PromotionProgress
     ) -> String? {
-        if let lack = missingExternalWAL(beyond: choice.position.lsn, document) { return lack }
+        let reach = promotion.reach(of: choice.member, at: choice.position)
+        if let lack = missingExternalWAL(beyond: reach, document) { return lack }
         let lag = choice.position.lsn.behind(furthestKnown(best, document, promotion).lsn)
         guard lag > document.maximumLagOnFailover else { return nil }
         return "\(choice.member) is \(lag.byteSize) behind the last known WAL position. That exceeds "

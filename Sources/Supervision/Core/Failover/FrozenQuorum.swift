@@ -85,7 +85,9 @@ extension Node {
     /// shutdown. In a standby cluster that is being promoted, the WAL must instead reach the recorded end of
     /// the source's WAL.
     private func holdsFinal(_ frozen: [(MemberID, WALPosition)], _ document: ClusterDocument) -> Bool {
-        if let end = externalWALEnd(document) { return frozen.contains { $0.1.lsn >= end.lsn } }
+        if let end = externalWALEnd(document) {
+            return frozen.contains { leadership?.promotion.reach(of: $0, at: $1) ?? $1.lsn >= end.lsn }
+        }
         guard let final = switchover.final, final.term + 1 >= raft.term, final.term < raft.term,
             final.position.timeline == document.primary?.timeline
         else { return false }

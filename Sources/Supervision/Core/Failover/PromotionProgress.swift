@@ -110,6 +110,12 @@ struct PromotionProgress: Sendable {
         if pulled.contains(member) { hasRepeatedPull = true } else { pulled.append(member) }
     }
 
+    /// Returns the LSN up to which `member`, which is frozen at `position`, has every complete record. A
+    /// restart takes a partial last record out of the position, although the member has lost nothing.
+    func reach(of member: MemberID, at position: WALPosition) -> LSN {
+        max(position.lsn, answer(of: member)?.begunRecordEnd.map { LSN($0.bytes - 1) } ?? .zero)
+    }
+
     mutating func pullFailed() { pull = nil }
     mutating func giveUpPull() { isPullGivenUp = true }
 
