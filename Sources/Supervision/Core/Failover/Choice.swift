@@ -351,7 +351,9 @@ extension Node {
     ) -> String? {
         let reach = promotion.reach(of: choice.member, at: choice.position)
         if let lack = missingExternalWAL(beyond: reach, document) { return lack }
-        let lag = choice.position.lsn.behind(furthestKnown(best, document, promotion).lsn)
+        // `cluster promote` has given up all WAL of the source that this cluster did not receive.
+        let known = externalWALEnd(document) == nil ? furthestKnown(best, document, promotion) : best
+        let lag = choice.position.lsn.behind(known.lsn)
         guard lag > document.maximumLagOnFailover else { return nil }
         return "\(choice.member) is \(lag.byteSize) behind the last known WAL position. That exceeds "
             + "maximum_lag_on_failover (\(document.maximumLagOnFailover.byteSize)), so it is not "
