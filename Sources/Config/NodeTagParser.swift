@@ -19,7 +19,7 @@ enum NodeTagParser {
     static func list(_ text: String) throws(InvalidSettingValue) -> [String] {
         var tags: [String] = []
         var seen: Set<String> = []
-        for entry in text.split(separator: ",").map({ $0.trimmed }) where !entry.isEmpty {
+        for entry in text.split(separator: ",").map(withoutSpaces) where !entry.isEmpty {
             try check(entry)
             let tag = words.contains(name(of: entry)) ? name(of: entry) : entry
             guard seen.insert(tag).inserted else { throw .bad("names the tag '\(tag)' twice") }
@@ -38,6 +38,24 @@ enum NodeTagParser {
 
     static func delay(in tags: [String]) -> Duration? {
         tags.first { name(of: $0) == "delay" }.flatMap { UnitValueFormat.parsed(value(of: $0)) }
+    }
+
+    /// Returns `entry` without the spaces around its name and its value.
+    private static func withoutSpaces(_ entry: Substring) -> String {
+        entry.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(\.trimmed)
+            .joined(separator: "=")
+    }
+
+    /// Refuses a label that was probably meant as a tag. As a label it would silently have no effect.
+    private static func checkLabel(_ label: String) throws(InvalidSettingValue) {
+        let (known, key) = (words + withValue + [patroniPriority], name(of: label))
+        if !known.contains(key), let meant = SpellingSuggestion.match(for: key.lowercased(), among: known) {
+            throw .bad("'\(key)' is too close to a tag's name to be a label; did you mean '\(meant)'?")
+        }
+        let parts = label.split { $0.isWhitespace || $0 == ";" }.map { name(of: String($0)) }
+        if parts.count > 1, let tag = parts.filter({ $0 != key }).first(where: known.contains) {
+            throw .bad("invalid tag '\(label)'; separate '\(tag)' from the other tags with a comma")
+        }
     }
 
     private static func value(of tag: String) -> String { String(tag.dropFirst(name(of: tag).count + 1)) }
@@ -59,6 +77,7 @@ enum NodeTagParser {
         guard !name.isEmpty, !value.isEmpty else {
             throw .bad("invalid tag '\(tag)'; write key=value")
         }
+        try checkLabel(tag)
         // The delay is limited to 24 days, because Postgres stores `recovery_min_apply_delay` as milliseconds
         // in a 32-bit integer.
         if name == "delay", !(1000...24 * 86_400_000).contains(delay(in: [tag])?.milliseconds ?? 0) {

@@ -331,7 +331,7 @@ extension Setting {
             change: .reload,
             help: """
                 A standby gets no new sessions from proxy_readonly_port while its replication lag (WAL that \
-                is not yet replayed) exceeds this value.
+                is not yet replayed) exceeds this value or is unknown. The value 1TB turns the limit off.
                 """),
         Setting(
             "proxy_hold_time", \.proxyHoldTime, .duration(.zero...(.seconds(3600))), in: .ports,
@@ -419,8 +419,8 @@ extension Setting {
                 A file (mode 0600) that contains the password of operator_role. The cluster takes the \
                 password from this file only when the cluster is created. Members that join later get the \
                 password from the cluster, and warn if their file differs. A later change of the password \
-                does not update this file. Instead of using a file, you can put the password in the \
-                environment variable OPERATOR_PASSWORD.
+                does not update this file. In a container, you can put the password in the \
+                environment variable OPERATOR_PASSWORD instead.
                 """),
         Setting(
             "replication_password_file", \.replicationPasswordFile, SettingKind<String>.path.orUnset,
@@ -429,8 +429,8 @@ extension Setting {
             example: "/etc/matriarch/replication.password",
             help: """
                 A file (mode 0600) that contains the password of replication_role. It is used in the same \
-                way as operator_password_file. Instead of using a file, you can put the password in the \
-                environment variable REPL_PASSWORD.
+                way as operator_password_file. In a container, you can put the password in the \
+                environment variable REPL_PASSWORD instead.
                 """),
     ]
 

@@ -138,14 +138,16 @@ public struct ClusterSecret: Equatable, Sendable {
     }
 
     private static func parse(_ text: String, _ path: String) throws(SecretError) -> ClusterSecret {
-        let lines = text.split(whereSeparator: \.isNewline)
+        // Editors and pasting may add a byte order mark, and white space around a line.
+        let lines = text.trimmingPrefix("\u{FEFF}").split(whereSeparator: \.isNewline)
+            .map { $0.drop(while: \.isWhitespace) }.filter { !$0.isEmpty }
         guard let first = lines.first, first.hasPrefix(headerStart) else {
             throw SecretError(path: path, problem: .noHeader)
         }
         guard first.dropFirst(headerStart.count).hasPrefix("1.") else {
             throw SecretError(path: path, problem: .version(String(first)))
         }
-        let digits: String = lines.dropFirst().joined()
+        let digits: String = lines.dropFirst().joined().filter { !$0.isWhitespace }
         if let secret = ClusterSecret(hexadecimal: digits) { return secret }
         let isHexadecimal = digits.utf8.allSatisfy { hexValue($0) != nil }
         throw SecretError(path: path, problem: isHexadecimal ? .length(digits.utf8.count) : .notHexadecimal)

@@ -109,7 +109,7 @@ public final class ChildProcess {
         let error = try OutputDescriptors(standardError, inherited: STDERR_FILENO)
         var pid: pid_t = 0
         var pidfd: Int32 = -1
-        let variables = (environment ?? Self.ownEnvironment).map { "\($0.key)=\($0.value)" }.sorted()
+        let variables = (environment ?? Self.inheritedEnvironment).map { "\($0.key)=\($0.value)" }.sorted()
         let step = withCStrings([executable] + arguments) { argumentList in
             withCStrings(variables) { environmentList in
                 withCString(workingDirectory) { directory in
@@ -139,7 +139,14 @@ public final class ChildProcess {
             pid: pid, executable: executable, pidfd: pidfd, isDetached: detached, captures: captures)
     }
 
-    /// The environment of this process. Callers use it as the starting point for a child's environment.
+    /// The starting point for a child's environment: that of this process, without the variables in which
+    /// the agent can be given a password.
+    public static var inheritedEnvironment: [String: String] {
+        let withheld = ["OPERATOR_PASSWORD", "REPL_PASSWORD", "MATRIARCH_STANDBY_SOURCE"]
+        return ownEnvironment.filter { !withheld.contains($0.key) }
+    }
+
+    /// The environment of this process.
     public static var ownEnvironment: [String: String] {
         var variables: [String: String] = [:]
         var next = environ

@@ -1,3 +1,4 @@
+import Config
 import Control
 import Platform
 import Supervision
@@ -131,9 +132,17 @@ struct AgentClient {
         return invocation.has(.yes) || !asks || Self.confirm()
     }
 
+    /// A function that reads the user's answer to a question. It is nil if stdin is not a terminal.
+    static var terminal: (() -> String?)? { StandardInput.isTerminal ? { readLine() } : nil }
+
     /// Prints `question`, and returns whether the user then types yes. The question goes to stderr, because
-    /// with `--json` stdout must contain only one JSON value.
-    static func confirm(_ question: String = "", answer: () -> String? = { readLine() }) -> Bool {
+    /// with `--json` stdout must contain only one JSON value. Without a terminal, the answer is no.
+    static func confirm(_ question: String = "", answer: (() -> String?)? = terminal) -> Bool {
+        guard let answer else {
+            if !question.isEmpty { StandardOutput.writeToStandardError(question.trimmed + "\n") }
+            warn("nothing was changed: there is no terminal to ask on, so pass --yes to confirm")
+            return false
+        }
         StandardOutput.writeToStandardError(question + "Type yes to continue:\n")
         if answer() == "yes" { return true }
         warn("nothing was changed: type yes, or pass --yes to confirm")
@@ -143,7 +152,9 @@ struct AgentClient {
     /// The command's arguments as they are sent to the agent. Flags that only this program acts on, such as
     /// `--json`, are left out.
     var agentArguments: Arguments {
-        let ours = [Flag.all, .json, .watch, .noWait, .yes]
+        // Only the agent knows whether a switchover needs consent.
+        let isSwitchover = [CommandID.failover, .regionMove].contains(invocation.entry.id)
+        let ours = [Flag.all, .json, .watch, .noWait] + (isSwitchover ? [] : [.yes])
         return invocation.arguments.filter { !ours.contains($0.key) }
     }
 }

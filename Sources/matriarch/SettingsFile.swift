@@ -14,8 +14,18 @@ struct SettingsFile {
         let from: String?
         let to: String?
 
+        /// The difference without values that may be secret.
+        var shown: SettingDifference {
+            guard SecretSettings.contains(key) else { return self }
+            let hide = { (_: String) in SecretSettings.placeholder }
+            return SettingDifference(key: key, from: from.map(hide), to: to.map(hide))
+        }
+
         var text: String {
-            "\(key): \(from?.asSettingValue ?? "not set") → \(to?.asSettingValue ?? "not set")"
+            let words = [from, to].map { value in
+                value.map { SecretSettings.contains(key) ? SecretSettings.placeholder : $0.asSettingValue }
+            }
+            return "\(key): \(words[0] ?? "not set") → \(words[1] ?? "not set")"
         }
 
         /// Whether a crash or a failover can lose more commits after the change than before.
@@ -116,10 +126,7 @@ struct SettingsFile {
     /// resets the settings that it lacks, and it may weaken durability.
     func warnings(about differences: [SettingDifference]) -> [String] {
         let reset = differences.map(\.key).filter { lineNumbers[$0] == nil }
-        let resets =
-            lineNumbers.isEmpty
-            ? "the file is empty, so all settings are reset: "
-            : "these settings are not in the file, so they are reset: "
+        let resets = "these settings are not in the file, so they are reset: "
         return (reset.isEmpty ? [] : [resets + reset.joined(separator: ", ")])
             + differences.filter(\.weakensDurability).map { "this change weakens durability: \($0.text)" }
     }

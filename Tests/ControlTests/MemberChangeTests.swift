@@ -57,6 +57,7 @@ import Testing
         #expect(try run(command, endsFailover: nil, typed: "yes") == (.usage, preview))
         #expect(try run(command, endsFailover: false, typed: "no") == (.done, preview + change))
         #expect(try run(command, ["--yes"], endsFailover: true, typed: "no") == (.done, change))
-        #expect(try run(command, endsFailover: true) == (.done, change))
+        #expect(try run(command, endsFailover: true) == (.refused, preview))
+        #expect(try run(command, endsFailover: false) == (.done, preview + change))
     }
 }

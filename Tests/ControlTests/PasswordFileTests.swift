@@ -7,10 +7,13 @@ import Testing
 
 /// What `matriarchd --check-config` says of the password files.
 @Suite struct PasswordFileTests {
-    private func problems(_ key: String, holding text: String) throws -> [String] {
+    private func problems(_ key: String, holding text: String, at name: String = "password") throws
+        -> [String]
+    {
         let directory = try TemporaryDirectory("password")
+        _ = try directory.write(text, to: "password")
         let variables = [
-            "MATRIARCH_" + key.uppercased(): try directory.write(text, to: "password"),
+            "MATRIARCH_" + key.uppercased(): directory.file(name),
             "MATRIARCH_STATE_DIRECTORY": directory.file("state"),
             "MATRIARCH_DATA_DIRECTORY": directory.file("data"),
         ]
@@ -28,8 +31,23 @@ import Testing
 
     @Test(arguments: ["operator_password_file", "replication_password_file"])
     func anEmptyFileIsRefused(_ key: String) throws {
-        #expect(try problems(key, holding: "").first?.contains("the file is empty") == true)
+        #expect(try problems(key, holding: "").first?.contains("is empty") == true)
         #expect(try problems(key, holding: "\n").count == 1)
         #expect(try problems(key, holding: "secret\n").isEmpty)
+    }
+
+    @Test(arguments: ["operator_password_file", "replication_password_file"])
+    func aMissingFileIsRefusedBeforeTheFirstStart(_ key: String) throws {
+        #expect(try problems(key, holding: "secret", at: "pasword").first?.contains("no such file") == true)
+    }
+
+    @Test func theFirstLineIsReadWithoutWhatAnEditorAdds() throws {
+        let directory = try TemporaryDirectory("password")
+        var configuration = Configuration.standard
+        configuration.operatorPasswordFile = try directory.write(
+            "\u{FEFF}se cret  \r\nnote\r\n", to: "password")
+        #expect(
+            try withExtendedLifetime(directory) { try configuration.credentials() }.operatorPassword
+                == "se cret")
     }
 }

@@ -31,7 +31,7 @@ import Testing
 
     @Test(arguments: [
         ("secret", "secret"), ("secret\n", "secret"), ("\u{FEFF}secret\r\n\r\n", "secret"),
-        ("a 'b' \\ :#=\"\n", "a 'b' \\ :#=\""), ("pässwörd€\n", "pässwörd€"),
+        ("a 'b' \\ :#=\"\n", "a 'b' \\ :#=\""), ("pässwörd€\n", "pässwörd€"), (" secret \t\n", "secret"),
     ])
     func aPasswordFileIsReadAsEditorsSaveIt(content: String, password: String) throws {
         #expect(try PasswordValidator.read(Array(content.utf8)) == password)
@@ -42,7 +42,6 @@ import Testing
             (Array("".utf8), "is empty"), (Array("\u{FEFF}\r\n".utf8), "is empty"),
             (Array("one\r\ntwo\n".utf8), "several lines"), (Array("one\u{2028}two".utf8), "several lines"),
             (Array("a\tb".utf8), "control character"), ([97, 0, 98], "control character"),
-            (Array(" a".utf8), "with a space"), (Array("a \n".utf8), "with a space"),
             ([0xFF, 0xFE, 97, 0], "not UTF-8"), (Array(repeating: 97, count: 513), "512 bytes"),
         ] as [([UInt8], String)])
     func aBadPasswordFileIsRefusedWithTheReason(content: [UInt8], reason: String) {

@@ -53,7 +53,8 @@ import Testing
 
     @Test(arguments: [
         ("synchronous_mode: quorum", "quorum"), ("synchronous_mode: 'Yes'", "quorum"),
-        ("synchronous_mode_strict: true", "off"), ("synchronous_mode: perhaps", nil),
+        ("synchronous_mode_strict: true", nil), ("synchronous_mode: false", "off"),
+        ("synchronous_mode: perhaps", nil),
         ("postgresql: {parameters: {synchronous_standby_names: '*'}}", "quorum_strict"),
     ])
     func durabilityIsKept(theirs: String, ours: String?) throws {

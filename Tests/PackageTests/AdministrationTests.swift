@@ -49,7 +49,7 @@ struct AdministrationTests {
             echo '10.77.0.200 app.example' >> /etc/hosts
             printf 'local all all peer\\nhost all all app.example trust\\nhost all all other trust\\n' > rules
             sed -i 's/^hosts:.*/hosts: files/' /etc/nsswitch.conf
-            matriarch access set rules 2>&1
+            matriarch access set --yes rules 2>&1
             """)
         #expect(
             told.contains("other matches no client") && !told.contains("app.example matches no"), "\(told)")

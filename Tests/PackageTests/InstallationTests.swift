@@ -204,7 +204,7 @@ struct InstallationTests {
         }
         #expect(try machine.attempt(login + " 2>&1").output.contains("pg_hba.conf rejects"))
         try machine.type("sed -i 's,10.0.9.0/24,\(machine.address)/32,' rules.conf")
-        try machine.type("matriarch access set rules.conf")
+        try machine.type("matriarch access set --yes rules.conf")
         #expect(try machine.type(login) == "42\n")
         for block in try Manual.blocks("security", "Rotate the secret and the passwords") {
             try machine.type(block)
@@ -213,7 +213,7 @@ struct InstallationTests {
         waitUntil("all have one new secret in their files") {
             (try? secrets()).map { $0.count == 1 && $0 != before } ?? false
         }
-        try machine.type("matriarch access reset")
+        try machine.type("matriarch access reset --yes")
         try cluster.waitUntilWhole()
     }
 
@@ -414,7 +414,7 @@ struct InstallationTests {
     func removal() throws {
         let cluster = try cluster()
         let (primary, machine) = (try cluster.primary(), try cluster.standby())
-        try primary.type("matriarch member remove \(machine.name)")
+        try primary.type("matriarch member remove --yes \(machine.name)")
         let told = try Manual.blocks("install", "Remove").map { try machine.type("exec 2>&1\n\($0)") }
         #expect(told.joined().contains("matriarch: stopping this node"), "\(told)")
         #expect(try machine.attempt("pgrep -u postgres").output == "")

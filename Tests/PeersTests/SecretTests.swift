@@ -95,6 +95,7 @@ import Testing
         #expect(problem(try file("\(header)\n\(digits.dropLast(2))\n")) == .length(62))
         #expect(problem(try file("\(header)\n\(digits)00\n")) == .length(66))
         #expect(problem(try file("\(header)\n")) == .length(0))
+        #expect(problem(try file("\u{FEFF}\(header)  \r\n \(digits) \t\r\n \r\n")) == nil)
         #expect(problem(try file("\(header)\n\(digits.dropLast(1))x\n")) == .notHexadecimal)
         let later = "# Matriarch cluster secret, version 2. Whatever."
         #expect(problem(try file("\(later)\n\(digits)\n")) == .version(later))

@@ -55,6 +55,27 @@ import Testing
         #expect(nobody == nil)
     }
 
+    @Test func anUnknownLagIsWithinNoLimit() throws {
+        var node = try self.node(at: "b") { _, _ in }
+        var other = try #require(node.peers.report(of: "c"))
+        _ = node.step(.tick, at: node.now + .seconds(29))
+        #expect(!node.refusesReads(within: 100))
+        _ = node.step(.tick, at: node.now + .seconds(2))
+        #expect(node.refusesReads(within: 100) && !node.refusesReads(within: 1 << 40))
+        other.at = node.now
+        other.report.position = WALPosition(timeline: 1, lsn: LSN(1000))
+        node.peers.heard(other)
+        // A standby that streams has a primary, which may have written anything.
+        #expect(node.standbyForReads(within: 100) == nil)
+        #expect(node.status(at: node.now).members.allSatisfy { $0.lagBytes == nil })
+        other.report.streaming = false
+        for member: MemberID in ["c", "d"] {
+            other.member = member
+            node.peers.heard(other)
+        }
+        #expect(node.standbyForReads(within: 100)?.id == "c")
+    }
+
     @Test func whoStreamsComesFirstInItsRegion() throws {
         #expect(try choice(at: "a") { reports, _ in reports["b"]?.streaming = false } == "c")
         let inAFailover = try choice(at: "a") { reports, _ in

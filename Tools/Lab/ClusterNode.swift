@@ -125,7 +125,7 @@ public final class ClusterNode: Sendable {
     ///
     /// Linux shares the processor among sessions first, and each process of Postgres has its own. In this
     /// process's session all agents together would get as much as one backend.
-    public func start() throws {
+    public func start(environment: [String: String] = [:]) throws {
         let machine = installation.machine
         let words =
             place.prefix + withVolume + machine.asPostgres
@@ -139,7 +139,7 @@ public final class ClusterNode: Sendable {
                 if let agent, agent.exitIfEnded() == nil { throw LabError("\(name)'s agent runs already") }
                 agent = try ChildProcess.spawn(
                     executable: try Tool.path(words[0]), arguments: Array(words.dropFirst()),
-                    environment: Tool.variables(variables),
+                    environment: Tool.variables(variables.merging(environment) { $1 }),
                     workingDirectory: "/", standardOutput: .descriptor(log), standardError: .descriptor(log),
                     ownSession: true)
             }

@@ -28,7 +28,7 @@ public struct TwoSites {
         let rules = "hostssl replication \(role) all scram-sha-256\nhost all all all scram-sha-256\n"
         let file = site.directory + "/shared/rules"
         try site.machine.write(rules, to: file)
-        _ = try site.nodes[0].demand(["access", "set", file], within: timeout)
+        _ = try site.nodes[0].demand(["access", "set", "--yes", file], within: timeout)
     }
 
     public func other(than site: Cluster) -> Cluster { site === first ? second : first }
@@ -52,7 +52,8 @@ public struct TwoSites {
 
     /// One leg of the drill.
     public func move(from site: Cluster) throws {
-        _ = try site.nodes[site.nodes.count - 1].demand(try demotion(of: site), within: Self.timeout)
+        _ = try site.nodes[site.nodes.count - 1].demand(
+            try demotion(of: site) + ["--yes"], within: Self.timeout)
         _ = try other(than: site).nodes[0].demand(["cluster", "promote"], within: Self.timeout)
     }
 }

@@ -212,7 +212,7 @@ struct Fault: Sendable {
             let node = scene.shuffled(without: primary)[0]
             // A removed member comes back only as a new one.
             try scene.requireReplaceable(node)
-            let told = scene.ask(primary, "member", "remove", node.name)
+            let told = scene.ask(primary, "member", "remove", "--yes", node.name)
             if told.contains("refused") { return told }
             try scene.replace(node, keepingData: true)
             return told + ", and comes back as a new one"

@@ -40,7 +40,7 @@ extension Operation {
 
     static let rules = [
         Operation(name: "rules", mayFollow: true) { admin in
-            if admin.chance(0.25) { return "\(admin.order(["access", "reset"]))" }
+            if admin.chance(0.25) { return "\(admin.order(["access", "reset", "--yes"]))" }
             let lines = admin.drawRules()
             return "\(admin.order(try admin.setting(rules: lines))) with \(lines)"
         },
@@ -51,7 +51,7 @@ extension Operation {
                 "host all @nonesuch all reject", "hostssl all all all scram-sha-256 clientcert=maybe",
             ])
             let words = try admin.setting(rules: admin.drawRules() + [line])
-            return "\(admin.order(words, undo: ["access", "reset"])) with `\(line)`"
+            return "\(admin.order(words, undo: ["access", "reset", "--yes"])) with `\(line)`"
         },
     ]
 
@@ -109,7 +109,7 @@ extension Operator {
     func setting(rules: [String]) throws -> [String] {
         let path = cluster.directory + "/shared/rules.conf"
         try cluster.machine.write(rules.joined(separator: "\n") + "\n", to: path)
-        return ["access", "set", path]
+        return ["access", "set", "--yes", path]
     }
 
     fileprivate func useOwnCertificate() throws -> String {

@@ -93,7 +93,7 @@ struct Operation: Sendable {
             let (node, isRemoved) = (admin.draw(admin.cluster.others(than: admin.desk)), admin.chance(0.4))
             var steps: [Operator.Result] = []
             if admin.scene.primary === node { steps.append(admin.order(["switchover"])) }
-            if isRemoved { steps.append(admin.order(["member", "remove", node.name])) }
+            if isRemoved { steps.append(admin.order(["member", "remove", "--yes", node.name])) }
             let said = steps.map(\.description)
             guard steps.allSatisfy(\.isDone) else { return said.joined(separator: "; ") }
             try admin.scene.replace(node)

@@ -73,9 +73,9 @@ struct ProxyBench {
         let file = cluster.directory + "/rules.conf"
         let rules = "host all all 192.0.2.0/24 reject\nhost all all 127.0.0.0/8 scram-sha-256\n"
         try cluster.machine.write(rules, to: file)
-        var outcome = try primary.command("access", "set", file)
+        var outcome = try primary.command("access", "set", "--yes", file)
         try cluster.until("the rules are set", within: Self.timeout) {
-            if outcome.status == 75 { outcome = try primary.command("access", "set", file) }
+            if outcome.status == 75 { outcome = try primary.command("access", "set", "--yes", file) }
             return outcome.status != 75
         }
         if outcome.status != 0 { throw LabError("access set: \(outcome.error)") }

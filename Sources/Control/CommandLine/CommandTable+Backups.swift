@@ -74,7 +74,7 @@ extension CommandTable {
                 CommandFlag(.dryRun, help: "test the repository and show what would be done"),
                 CommandFlag(
                     .yes,
-                    help: "agree to skip unreachable members, and to replace your own archive_command"),
+                    help: "agree to --off, to skip unreachable members, and to replace your archive_command"),
             ],
             place: .agent),
         CommandDefinition(

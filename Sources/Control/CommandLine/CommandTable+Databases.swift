@@ -42,8 +42,8 @@ extension CommandTable {
                 The members test the changes first, as for `config set`, and either all changes are applied or
                 none. With --json, the field "changed" tells whether any setting changed.
 
-                If the file resets a setting or weakens durability, the command asks for confirmation at a
-                terminal. In a script, it prints a warning and continues.
+                If the file resets a setting or weakens durability, the command asks for confirmation. A
+                file without any setting is refused.
                 """,
             operand: CommandOperand(.file), flags: [dryRun, unasked], place: .agent),
         CommandDefinition(
@@ -110,8 +110,8 @@ extension CommandTable {
         CommandDefinition(
             id: .databaseDrop, summary: "Drop a database and all its data.",
             details: """
-                The command asks for confirmation when it runs on a terminal. It is refused while sessions are
-                connected to the database, unless you give --force.
+                The command asks for confirmation. It is refused while sessions are connected to the database,
+                unless you give --force.
                 """,
             operand: name,
             flags: [

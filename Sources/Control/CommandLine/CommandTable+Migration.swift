@@ -35,7 +35,7 @@ extension CommandTable {
                 caught-up standby of this cluster, or have been promoted already. The command logs in to the
                 source to check this. This cluster's primary then shuts down, and no member of this cluster
                 becomes primary again, even after a reboot. If there are warnings, the command asks for
-                confirmation when it runs on a terminal.
+                confirmation.
 
                 Next, run `matriarch cluster promote` at the source. This cluster then follows the source, and
                 keeps its own data directories, access rules and settings. Writes that the source never

@@ -237,7 +237,7 @@ public enum CommandTable {
                 the move is running, repeat the same command to continue watching its progress. You can cancel
                 the move with `matriarch failover --abort` as long as the old primary still accepts writes.
                 """,
-            operand: CommandOperand(.region), flags: [target, dryRun, noWait], place: .leader),
+            operand: CommandOperand(.region), flags: [target, dryRun, yes, noWait], place: .leader),
     ]
 
     private static let membership = [
@@ -257,7 +257,7 @@ public enum CommandTable {
 
                 The command refuses to remove the primary, and refuses a removal that would leave no majority
                 of the voters. If the removal would make automatic failover impossible, the command asks for
-                confirmation when it runs on a terminal.
+                confirmation.
                 """,
             operand: CommandOperand(.node), flags: [dryRun, consent, noWait], place: .leader),
         CommandDefinition(
@@ -275,7 +275,7 @@ public enum CommandTable {
                 NODE remains a standby, but is never promoted in a failover. Another member becomes a voter in
                 its place, if one is available. Otherwise a second voter also loses its vote, so that the
                 number of voters stays odd. If the change would make automatic failover impossible, the
-                command asks for confirmation when it runs on a terminal.
+                command asks for confirmation.
                 """,
             operand: CommandOperand(.node), flags: [dryRun, consent, noWait], place: .leader),
     ]
@@ -297,7 +297,9 @@ public enum CommandTable {
                 or are disconnected during the restart.
 
                 With --rolling, the command restarts the standbys one at a time and waits for each to come
-                back. It then switches over to a standby and restarts the former primary.
+                back. It then switches over to a standby and restarts the former primary. While an unlogged
+                table has rows, it restarts the primary in place instead, because a switchover would empty
+                that table.
                 """,
             operand: CommandOperand(.node, required: false),
             flags: [

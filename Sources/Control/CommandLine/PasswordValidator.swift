@@ -14,13 +14,16 @@ public enum PasswordValidator {
     }
 
     /// Returns the password that a file's `content` holds, or throws if the password is invalid. A byte order
-    /// mark and trailing line breaks are removed, because text editors may add them.
-    public static func read(_ content: [UInt8]) throws(InvalidPasswordError) -> String {
-        var bytes = content.withoutByteOrderMark
-        while bytes.last == UInt8(ascii: "\n") || bytes.last == UInt8(ascii: "\r") { bytes.removeLast() }
-        guard let text = String(validating: bytes, as: UTF8.self) else {
+    /// mark, and the white space around the password, are removed, because editors and pasting may add them.
+    ///
+    /// - Parameter ignoresLaterLines: whether lines may follow the password.
+    public static func read(_ content: [UInt8], ignoresLaterLines: Bool = false)
+        throws(InvalidPasswordError) -> String
+    {
+        guard var text = String(validating: content.withoutByteOrderMark, as: UTF8.self)?.trimmed else {
             throw InvalidPasswordError(description: "is not UTF-8: save the file as UTF-8")
         }
+        if ignoresLaterLines { text = text.prefix { !$0.isNewline }.trimmed }
         if let problem = problem(with: text) { throw InvalidPasswordError(description: problem) }
         return text
     }

@@ -261,6 +261,12 @@ struct PatroniImport {
                 result.setStrictMode(from: "synchronous_standby_names")
             } else if mode != nil, mode?.boolean == nil {
                 result.remark(.attention, origin, "NOT imported: the value is not true, false or quorum.")
+            } else if mode == nil {
+                result.remark(
+                    .attention, origin,
+                    "This is not set, so Patroni replicates asynchronously. Matriarch makes commits wait for "
+                        + "a standby, so that a failover loses none. To keep replication asynchronous, set "
+                        + "synchronous_mode = 'off'.")
             } else {
                 let advice =
                     ", so a failover may lose commits. If you set 'auto' below instead, replication "

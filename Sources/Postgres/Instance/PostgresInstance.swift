@@ -189,7 +189,7 @@ public struct PostgresInstance: Hashable, Sendable {
     /// variables, which would change the programs' behavior, and with `LC_ALL=C` so that messages are in
     /// English.
     package static var plainEnvironment: [String: String] {
-        var variables = ChildProcess.ownEnvironment.filter { !$0.key.hasPrefix("PG") }
+        var variables = ChildProcess.inheritedEnvironment.filter { !$0.key.hasPrefix("PG") }
         variables["LC_ALL"] = "C"
         return variables
     }

@@ -164,9 +164,9 @@ final class RelayWorker: @unchecked Sendable {
         if purpose == .writes { armCut() }
         keeper.follow(new)
         guard !queue.isEmpty else { return }
-        // If this cluster has become a standby cluster, wake the waiting clients too. They are then refused,
-        // and can try the other site.
-        let isRefusing = holdReason == SpecialHoldReason.lasting.rawValue
+        // If waiting has become useless, wake the waiting clients too. They are then refused, and can try
+        // another host.
+        let isRefusing = SpecialHoldReason.refusesAtOnce(holdReason)
         if isRefusing || !isFailing && new.target(forNewSessionsAt: BootClock.now()) != nil { wakeAll() }
     }
 

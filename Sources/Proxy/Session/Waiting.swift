@@ -87,8 +87,8 @@ extension Session {
         // may need it.
         if slot != nil, kept == nil { (slot, clearedScopes) = (nil, []) }
         if arrival != nil { return decline("the primary has changed") }
-        if worker.holdReason == SpecialHoldReason.lasting.rawValue {
-            return refuse(.nowhere(worker.purpose, SpecialHoldReason.lasting.rawValue))
+        if SpecialHoldReason.refusesAtOnce(worker.holdReason) {
+            return refuse(.nowhere(worker.purpose, worker.holdReason))
         }
         // A session that is moving to a new primary has its own deadline, and does not count against the
         // limit on waiting clients.

@@ -23,9 +23,7 @@ struct BackupConfigureCommand: Subcommand {
             warn("\(error)")
             return (error as? Problem)?.code ?? .refused
         }
-        if invocation.has(.off), !invocation.has(.yes), !invocation.has(.dryRun),
-            StandardInput.isTerminal
-        {
+        if invocation.has(.off), !invocation.has(.yes), !invocation.has(.dryRun) {
             let question =
                 "This turns backups off. Data written from now on can't be restored, and the agents "
                 + "discard their credentials for the repository.\n"

@@ -26,7 +26,7 @@ struct AccessCommand: Subcommand {
 
     private func change(_ conversation: AgentClient) -> ExitCode {
         let isDryRun = invocation.has(.dryRun)
-        if isDryRun || (!invocation.has(.yes) && StandardInput.isTerminal) {
+        if isDryRun || !invocation.has(.yes) {
             let (code, preview) = conversation.askForChange(
                 conversation.agentArguments.merging([.dryRun: "true"]) { $1 })
             guard let preview else { return code }

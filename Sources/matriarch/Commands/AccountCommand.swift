@@ -123,17 +123,9 @@ struct AccountCommand: Subcommand {
     /// Returns the first line of the file that `--password-file` names, or nil if that flag was not given.
     private func chosenPassword() throws(PostgresError) -> String? {
         guard let file = invocation[.passwordFile] else { return nil }
-        let bytes: [UInt8]
-        do {
-            bytes = try file == "-" ? Array((readLine() ?? "").utf8) : Files.readAll(file, limit: 1 << 20)
-        } catch {
-            throw PostgresError(.refused, "--password-file", "\(error)")
+        do { return try PasswordFile.read(file, ignoresLaterLines: true) } catch {
+            throw PostgresError(.refused, "user create", "\(error)")
         }
-        let text = String(decoding: bytes.withoutByteOrderMark, as: UTF8.self)
-        guard let line = text.split(whereSeparator: \.isNewline).first else {
-            throw PostgresError(.refused, "--password-file \(file)", "its first line must be the password")
-        }
-        return String(line)
     }
 
     // MARK: databases
@@ -156,25 +148,14 @@ struct AccountCommand: Subcommand {
     }
 
     func dropDatabase() -> ExitCode {
-        guard isAgreed() else { return .refused }
+        let question = "Database \(name) and all its data will be dropped. "
+        guard invocation.has(.yes) || AgentClient.confirm(question) else { return .refused }
         return attempt { () throws(PostgresError) in
             var request = AccountRequest(.dropDatabase, name)
             request.isForced = invocation.has(.force)
             try perform(request)
             tell("database \(name) is dropped", .database(name))
         }
-    }
-
-    /// Asks the user to confirm `database drop`, and returns whether to proceed. The question is skipped with
-    /// `--yes`, and if stdin is not a terminal.
-    private func isAgreed() -> Bool {
-        if invocation.has(.yes) || !StandardInput.isTerminal { return true }
-        // The question goes to stderr, because with `--json` stdout must contain only one JSON value.
-        CommandOutputRecorder.printToStderr(
-            "Database \(name) and all its data will be dropped. Type yes to continue:\n")
-        if readLine() == "yes" { return true }
-        warn("nothing was changed. To drop the database, repeat the command and type yes, or pass --yes")
-        return false
     }
 
     // MARK: apps

@@ -27,7 +27,7 @@ struct DemoteCommand: Subcommand {
         }
         // If the plan has warnings, the user must confirm it. Running this command at the wrong site would
         // discard the writes that the user meant to keep.
-        let asks = StandardInput.isTerminal && !steps.warnings.isEmpty
+        let asks = !invocation.has(.yes) && !steps.warnings.isEmpty
         if !asks { steps.lines.forEach(conversation.printLine) }
         guard !asks || conversation.isAgreed(to: steps.lines) else { return .refused }
         var reply = ask(

@@ -25,10 +25,7 @@ struct ForcedFailoverCommand: Subcommand {
             tell(plan, "Nothing was changed")
             return .done
         }
-        // `failover --force` asks for confirmation only on a terminal, because in a script the flag `--force`
-        // counts as consent. `quorum force` always needs a typed yes or `--yes`.
-        guard conversation.isAgreed(to: plan.answer.lines, asks: before == nil || StandardInput.isTerminal)
-        else { return .refused }
+        guard conversation.isAgreed(to: plan.answer.lines) else { return .refused }
         arguments[.dryRun] = nil
         if let missing = plan.answer.without {
             arguments[.without] = missing.map(\.name).joined(separator: ",")

@@ -6,9 +6,7 @@ import Supervision
 /// voters.
 struct MemberChangeCommand: Subcommand {
     let conversation: AgentClient
-    /// A function that reads the user's answer to a confirmation prompt. It is nil if stdin is not a
-    /// terminal.
-    var terminal: (() -> String?)? = StandardInput.isTerminal ? { readLine() } : nil
+    var terminal = AgentClient.terminal
 
     func remove() -> ExitCode {
         if let code = preliminaries() { return code }
@@ -48,13 +46,13 @@ struct MemberChangeCommand: Subcommand {
             }
     }
 
-    /// Previews the change before it is submitted. With `--dry-run`, the function prints the plan. On a
-    /// terminal, it asks for confirmation if the change would make automatic failover impossible.
+    /// Previews the change before it is submitted. With `--dry-run`, the function prints the plan.
+    /// Otherwise it asks for confirmation if the change would make automatic failover impossible.
     ///
     /// - Returns: The exit code if the command ends here, or nil if the change should be submitted.
     private func preliminaries() -> ExitCode? {
         let isDryRun = invocation.has(.dryRun)
-        guard isDryRun || terminal != nil && !invocation.has(.yes) else { return nil }
+        guard isDryRun || !invocation.has(.yes) else { return nil }
         let question = [Flag.command: invocation.entry.name, .node: name]
         let reply = conversation.ask(.memberPreview, question, as: MemberCommandPreview.self)
         guard let preview = reply.value else { return reply.failed() }
@@ -77,7 +75,7 @@ struct MemberChangeCommand: Subcommand {
     }
 
     private func confirm(_ question: String) -> ExitCode? {
-        AgentClient.confirm(question) { terminal?() } ? nil : .refused
+        AgentClient.confirm(question, answer: terminal) ? nil : .refused
     }
 
     private var name: String { invocation[.node] ?? "" }

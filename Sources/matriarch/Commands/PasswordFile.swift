@@ -13,9 +13,14 @@ enum PasswordFile {
     private static let limit = 64 << 10
 
     static func read(_ path: String) throws(PasswordFileError) -> String {
+        try read(path, ignoresLaterLines: false)
+    }
+
+    static func read(_ path: String, ignoresLaterLines: Bool) throws(PasswordFileError) -> String {
         do {
             return try PasswordValidator.read(
-                path == "-" ? try readInput() : try Files.readAll(path, limit: limit))
+                path == "-" ? try readInput() : try Files.readAll(path, limit: limit),
+                ignoresLaterLines: ignoresLaterLines)
         } catch {
             let problem =
                 error is PasswordValidator.InvalidPasswordError ? "the password \(error)" : "\(error)"

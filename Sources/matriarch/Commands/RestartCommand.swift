@@ -1,5 +1,6 @@
 import Control
 import Platform
+import Postgres
 import Supervision
 
 /// Implements `matriarch restart [NODE|--rolling]`, which restarts Postgres on one member or on all members
@@ -111,6 +112,7 @@ struct RestartCommand: Subcommand {
     }
 
     /// Switches over during a rolling restart, and waits until the former primary streams as a standby.
+    /// There is no switchover if it would empty an unlogged table.
     private func switchOver(
         from primary: String, toOneOf replicas: [String], _ tell: (CommandOutputLine) -> Void
     ) -> ExitCode {
@@ -120,6 +122,12 @@ struct RestartCommand: Subcommand {
         _ = wait { report in
             report.members.contains { replicas.contains($0.name) && $0.unprotectedSlots.isEmpty }
         }
+        let plan = conversation.ask(.failover, [.dryRun: "true"], as: CommandAnswer.self).value
+        if let loss = plan?.content.first(where: { UnloggedTableWarning.matches($0.text) }) {
+            tell(.plain("\(primary) is restarted in place, because \(loss.text)"))
+            return .done
+        }
+        // If the dry run has failed, the request itself reports why.
         let (code, accepted) = conversation.askForChange([:], command: .failover)
         guard let accepted else {
             return fail(code, "the standbys were restarted, but the primary \(primary) was not")

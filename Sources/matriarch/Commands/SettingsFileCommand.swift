@@ -22,8 +22,6 @@ struct SettingsFileCommand: Subcommand {
     }
 
     let conversation: AgentClient
-    /// Whether a person can answer a question. Otherwise the command runs in a script, and only warns.
-    var isInteractive = StandardInput.isTerminal && StandardOutput.isStandardErrorTerminal
 
     private var present: AgentClient.Reply<[String: String]> {
         conversation.ask(.configExport, as: [String: String].self)
@@ -39,6 +37,12 @@ struct SettingsFileCommand: Subcommand {
         let wanted: SettingsFile
         do { wanted = SettingsFile(try Files.readAll(path, limit: SettingsFile.mostBytes)) } catch {
             return fail(.refused, "\(error)")
+        }
+        if wanted.lineNumbers.isEmpty, wanted.mistakes.isEmpty {
+            return fail(
+                .refused,
+                "\(path) has no settings, so nothing was changed. To reset settings, run "
+                    + "`matriarch config reset`")
         }
         let reply = present
         guard let values = reply.value else {
@@ -80,7 +84,7 @@ struct SettingsFileCommand: Subcommand {
     }
 
     private func submit(_ differences: [SettingsFile.SettingDifference], _ warnings: [String]) -> ExitCode {
-        let asks = isInteractive && !warnings.isEmpty && !invocation.has(.yes)
+        let asks = !warnings.isEmpty && !invocation.has(.yes)
         for line in (asks ? differences.map(\.text) : []) + warnings.map({ "warning: \($0)" }) {
             CommandOutputRecorder.printToStderr(line + "\n")
         }
@@ -97,7 +101,8 @@ struct SettingsFileCommand: Subcommand {
         let lines = differences.map(\.text) + remarks
         return succeed(
             ConfigApplyJSONOutput(
-                changed: !differences.isEmpty, differences: differences, lines: lines, needsRestart: restart),
+                changed: !differences.isEmpty, differences: differences.map(\.shown), lines: lines,
+                needsRestart: restart),
             lines: lines)
     }
 }

@@ -66,7 +66,7 @@ struct UpgradeCommand: Subcommand {
     }
 
     func finish() -> ExitCode {
-        if let code = refusal(asks: StandardInput.isTerminal) { return code }
+        if let code = refusal() { return code }
         let reserve = conversation.status()?.upgrade?.reserve
         return carryOut([:]) { status in
             guard status.upgrade?.phase == .finished else { return .lost }
@@ -75,11 +75,10 @@ struct UpgradeCommand: Subcommand {
         }
     }
 
-    /// Sends the request as a dry run, prints the resulting plan, and asks for confirmation if `asks` is
-    /// true.
+    /// Sends the request as a dry run, prints the resulting plan, and asks for confirmation.
     ///
     /// - Returns: The exit code if the command ends here, or nil if it should proceed.
-    private func refusal(asks: Bool) -> ExitCode? {
+    private func refusal() -> ExitCode? {
         let (code, plan) = conversation.askForChange([.dryRun: "true"])
         guard let plan else { return code }
         if invocation.has(.dryRun) {
@@ -87,11 +86,11 @@ struct UpgradeCommand: Subcommand {
             conversation.printLine("nothing was changed")
             return .done
         }
-        return conversation.isAgreed(to: plan.answer.lines, asks: asks) ? nil : .refused
+        return conversation.isAgreed(to: plan.answer.lines) ? nil : .refused
     }
 
     func rollBack() -> ExitCode {
-        if let code = refusal(asks: true) { return code }
+        if let code = refusal() { return code }
         return carryOut([:]) { status in
             switch status.upgrade?.phase {
             case .rollingBack: .working

@@ -3,6 +3,7 @@ import Consensus
 import Control
 import HTTP
 import Platform
+import Postgres
 import Supervision
 
 /// Handles the requests that the `matriarch` command sends to the agent's control socket. It reads the node's
@@ -67,7 +68,7 @@ final class ControlHandler: ControlServerDelegate {
         case .doctor: doctor(call)
         case .memberList: members(call)
         case .events: events(call)
-        case .failover where arguments[.at] != nil: schedule.addSwitchover()
+        case .failover where arguments[.at] != nil: checkSwitchover(call) { _ in schedule.addSwitchover() }
         case .failover where arguments[.abort] != nil: schedule.abortSwitchover()
         case .failover where arguments[.force] != nil: forceFailover(call)
         case .failover, .regionMove: failover(call)
@@ -315,6 +316,20 @@ final class ControlHandler: ControlServerDelegate {
         }
     }
 
+    /// Passes the primary's warnings about a switchover to `proceed`. The call is refused instead if the
+    /// switchover would empty unlogged tables, and the operator has not agreed to that.
+    private func checkSwitchover(_ call: ControlCall, proceed: @escaping ([String]) -> Void) {
+        helpers.inquiries.switchoverWarnings { [self] warnings in
+            let losses = warnings.filter(UnloggedTableWarning.matches)
+            if losses.isEmpty || call.arguments[.yes] != nil || call.arguments[.dryRun] != nil {
+                return proceed(warnings)
+            }
+            switching.remove(call.id)
+            let advice = "nothing was changed: pass --yes to accept the loss of those rows"
+            call.fail(.refused, (losses + [advice]).joined(separator: "\n"))
+        }
+    }
+
     private func failover(_ call: ControlCall) {
         let target = call.arguments[.to].map { MemberID($0) }
         let command = Command.switchover(
@@ -322,7 +337,7 @@ final class ControlHandler: ControlServerDelegate {
             reason: "command")
         switching.insert(call.id)
         let primary = node.openPrimary
-        helpers.inquiries.switchoverWarnings { [self] warnings in
+        checkSwitchover(call) { [self] warnings in
             let wish = SwitchoverRetrier.SwitchoverRequest(command) { [self] answer in
                 switching.remove(call.id)
                 var answer = answer

@@ -170,7 +170,7 @@ final class ScheduledCommandRunner {
     /// - Returns: a description of the failure or the warnings; nil if the restart succeeded without
     ///   warnings.
     private static func restartAll(runtimeDirectory: String) -> String? {
-        var environment = ChildProcess.ownEnvironment
+        var environment = ChildProcess.inheritedEnvironment
         environment["MATRIARCH_RUNTIME_DIRECTORY"] = runtimeDirectory
         do {
             let child = try ChildProcess.spawn(

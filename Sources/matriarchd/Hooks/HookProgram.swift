@@ -60,7 +60,9 @@ struct HookProgram: Hashable, Sendable {
         do {
             let (exit, output, error) = try ChildProcess.run(
                 command, call.arguments,
-                environment: ChildProcess.ownEnvironment.merging(variables) { $1 }.merging(call.variables) {
+                environment: ChildProcess.inheritedEnvironment.merging(variables) { $1 }.merging(
+                    call.variables
+                ) {
                     $1
                 },
                 until: began + timeout, captureLimit: 4096)

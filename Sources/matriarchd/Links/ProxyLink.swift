@@ -35,6 +35,10 @@ final class ProxyLink {
     /// route to this standby before the route expires.
     private var standby: Member?
     private var standbySaidAt = Instant.distantPast
+    /// Whether the proxy refuses read-only sessions that have no standby, instead of keeping them waiting.
+    var refusesReads = false {
+        didSet { if refusesReads != oldValue, let newest { route(newest) } }
+    }
     private var addresses: [String: SocketAddress] = [:]
     /// When each host name was last resolved.
     private var lookedUp: [String: Instant] = [:]
@@ -201,6 +205,7 @@ final class ProxyLink {
     }
 
     private func order(_ route: Route, for purpose: ProxyPurpose) -> ProxyDirective? {
+        if purpose == .reads, refusesReads { return .hold(reason: SpecialHoldReason.unknownLag.rawValue) }
         switch route {
         case .hold(_, .upgrade): return .hold(reason: SpecialHoldReason.patient.rawValue)
         case .hold(_, .standbyCluster): return .hold(reason: SpecialHoldReason.lasting.rawValue)

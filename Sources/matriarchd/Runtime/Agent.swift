@@ -166,7 +166,9 @@ final class Agent {
         poller.note(expectsSwitchover: node.document?.switchover != nil)
         health.want(node.wantsHealthProbes)
         paths.follow(node)
-        let standby = node.standbyForReads(within: local.configuration.proxyReadonlyMaximumLag)
+        let maximumLag = local.configuration.proxyReadonlyMaximumLag
+        let standby = node.standbyForReads(within: maximumLag)
+        proxyLink?.refusesReads = node.refusesReads(within: maximumLag)
         proxyLink?.routeReads(to: standby, others: node.reachableStandbys(besides: standby))
         helpers.proxyKeys.follow(node.document, accepted: node.linkSecurity)
         if helpers.sessionWatch.takeTurnToCount() { sampleProxy() }

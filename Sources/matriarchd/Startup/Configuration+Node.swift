@@ -108,14 +108,9 @@ extension Configuration {
             throw StartError(
                 "\(key) = '\(file)': \(error): the user that runs matriarchd must be able to read this file")
         }
-        guard let text = String(validating: bytes, as: UTF8.self) else {
-            throw StartError("\(key) = '\(file)': the file is not UTF-8: save the file as UTF-8")
+        do { return try PasswordValidator.read(bytes, ignoresLaterLines: true) } catch {
+            throw StartError("\(key) = '\(file)': the password \(error)")
         }
-        let line = text.split(whereSeparator: \.isNewline).first.map(String.init) ?? ""
-        guard !line.isEmpty else {
-            throw StartError("\(key) = '\(file)': the file is empty: its first line must be the password")
-        }
-        return line
     }
 }
 

@@ -26,7 +26,8 @@ struct RestartCheck {
         let (path, deadline) = (Self.binary, Deadline.after(Self.timeout))
         guard Files.exists(path) else { return ["\(path) is missing"] }
         let arguments = Array(CommandLine.arguments.dropFirst()) + ["--check-config"]
-        let (exit, _, error) = try ChildProcess.run(path, arguments, until: deadline)
+        let (exit, _, error) = try ChildProcess.run(
+            path, arguments, environment: ChildProcess.ownEnvironment, until: deadline)
         // The binary may have accepted the settings without comparing them with the running ones: its release
         // may lack that check, or it may use another runtime directory. So they are compared here too.
         if exit == .status(0) { return ConfigurationChangeCheck(running: running, next: settings).problems }

@@ -49,7 +49,17 @@ extension Configuration {
     /// Checks that the bootstrap settings are usable, if the agent has never run on this node. Once the node
     /// has a state file, the cluster's shared state applies instead of those settings.
     func checkBootstrap() throws(StartError) {
-        if let obstacle = obstacleToBootstrap, stateSlots.isEmpty { throw StartError("\(obstacle)") }
+        guard stateSlots.isEmpty else { return }
+        if let obstacle = obstacleToBootstrap { throw StartError("\(obstacle)") }
+        let files = [
+            ("operator_password_file", operatorPassword == nil ? operatorPasswordFile : nil),
+            ("replication_password_file", replicationPassword == nil ? replicationPasswordFile : nil),
+        ]
+        for case (let key, let file?) in files where !Files.exists(file) {
+            throw StartError(
+                "\(key) = '\(file)': no such file. Create it, or remove the setting to have a password "
+                    + "generated")
+        }
     }
 
     /// Checks that the lease is long enough for the timeout of the watchdog device. The lease duration comes

@@ -96,7 +96,7 @@ extension RealPostgres {
             #expect(try Files.list(place + "/archive") == ["herd"])
             #expect(try stage.everythingTold().allSatisfy { !$0.contains("sesame") })
 
-            try stage.configure(["--off"])
+            try stage.configure(["--off", "--yes"])
             try cluster.until("all have forgotten the passphrase") {
                 cluster.nodes.allSatisfy {
                     !Files.exists($0.runtimeDirectory + "/pgbackrest/pgbackrest.conf")

@@ -27,13 +27,13 @@ extension RealPostgres {
             // The note in the repository gets shorter again.
             try cluster.machine.write(
                 "# \(String(repeating: "x", count: 500))\n" + rules, to: stage.shared + "/long")
-            try node.order("access", "set", stage.shared + "/long")
+            try node.order("access", "set", "--yes", stage.shared + "/long")
             try cluster.until("the repository has the first rules") {
                 try stage.stored(in: "archive", "matriarch.json").contains {
                     try Files.readText($0).contains("xxx")
                 }
             }
-            try node.order("access", "set", stage.shared + "/rules")
+            try node.order("access", "set", "--yes", stage.shared + "/rules")
             try node.archiveFromPlainCopy(of: cluster, running: "insert into notes values ('foreign')")
             #expect(try node.order("backup", "list").output.contains("has archived timeline 2"))
             try stage.sql("insert into notes values ('b')")

@@ -29,7 +29,8 @@ extension RealPostgres {
             }
             try story.begin(first, with: ofPrimary)
             #expect(try first.nodes[0].order("access", "show").output.contains("clerk"))
-            try first.nodes[0].order("access", "set", first.nodes[0].dataDirectory + "/origin_hba.conf")
+            try first.nodes[0].order(
+                "access", "set", "--yes", first.nodes[0].dataDirectory + "/origin_hba.conf")
 
             let second = try story.newCluster(spares: 1)
             let ofStandby = try story.copy(story.standby, to: second.nodes[0], withState: true)
@@ -172,7 +173,7 @@ private final class SnapshotStory {
     func furnish() throws {
         let rules = origin.directory + "/shared/rules"
         try origin.machine.write("host all postgres,clerk all scram-sha-256\n", to: rules)
-        try primary.order("access", "set", rules)
+        try primary.order("access", "set", "--yes", rules)
         try primary.order("config", "set", "work_mem=7MB", "archive_command=pwd >> \(archive)")
         try run(
             "create role clerk login password 'secret'",

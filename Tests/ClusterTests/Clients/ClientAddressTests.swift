@@ -98,7 +98,7 @@ extension RealPostgres {
         private static func setRules(_ cluster: Cluster, _ line: String) throws {
             let file = cluster.directory + "/rules.conf"
             try cluster.machine.write("\(line)\nhost all all all scram-sha-256\n", to: file)
-            try cluster.nodes[0].order("access", "set", file)
+            try cluster.nodes[0].order("access", "set", "--yes", file)
         }
 
         /// The address from which the tests call that node.

@@ -97,7 +97,7 @@ extension RealPostgres {
                 }
                 #expect(try session.run(outdated) == [])
             }
-            try primary.order("upgrade", "finish", within: .seconds(300))
+            try primary.order("upgrade", "finish", "--yes", within: .seconds(300))
             try databases.write(batch: 3)
             try databases.expectIntact(on: cluster.nodes, after: "the update of the extensions")
 

@@ -13,14 +13,14 @@ extension RealPostgres {
                 let primary = try cluster.primary()
                 let gone = cluster.others(than: primary)[0]
                 for (words, code, said) in [
-                    (["member", "remove", primary.name], 1, "switchover"),
-                    (["member", "remove", "nobody"], 1, "not a member"),
-                    (["member", "remove"], 64, "NODE is missing"),
+                    (["member", "remove", "--yes", primary.name], 1, "switchover"),
+                    (["member", "remove", "--yes", "nobody"], 1, "not a member"),
+                    (["member", "remove", "--yes"], 64, "NODE is missing"),
                 ] {
                     let refused = try gone.command(words)
                     #expect(refused.status == code && refused.error.contains(said), "\(refused.error)")
                 }
-                let outcome = try gone.command("member", "remove", gone.name)
+                let outcome = try gone.command("member", "remove", "--yes", gone.name)
                 #expect(outcome.status == 0, "\(outcome.error)")
                 try cluster.until("its Postgres is stopped") { try gone.postmasterIsGone() }
                 try cluster.until("its slot is dropped") { try slots(on: primary, of: gone) == 0 }
@@ -177,7 +177,7 @@ extension RealPostgres {
                 let primary = try cluster.primary()
                 let member = cluster.others(than: primary)[1]
                 try cluster.until("three vote") { try primary.view().members.filter(\.voter).count == 3 }
-                let taken = try member.command("member", "demote-voter", member.name, "--json")
+                let taken = try member.command("member", "demote-voter", "--yes", member.name, "--json")
                 #expect(taken.status == 0 && taken.output.contains("accepted"), "\(taken.error)")
                 try cluster.until("it votes no more") {
                     try primary.view().member(member.name)?.voter == false

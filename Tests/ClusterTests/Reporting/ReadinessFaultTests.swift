@@ -93,7 +93,7 @@ extension RealPostgres {
                 host all all all scram-sha-256
 
                 """, to: rules)
-            try primary.order("access", "set", rules)
+            try primary.order("access", "set", "--yes", rules)
             try broken.configure(["tags": "priority=9"])
             try broken.start()
             try cluster.until(cluster.bearsALoss, within: Arena.timeout)

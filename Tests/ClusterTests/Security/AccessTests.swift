@@ -28,7 +28,7 @@ extension RealPostgres {
                 }
 
                 let bad = try standby.command(
-                    "access", "set", try file(Self.rules + "host all all all peer", standby))
+                    "access", "set", "--yes", try file(Self.rules + "host all all all peer", standby))
                 #expect(bad.status == 1 && bad.error.contains("rules.conf, line 6: peer"), "\(bad.error)")
                 let path = try file(Self.rules.replacing("\n", with: "\r\n"), standby)
                 try standby.order("access", "set", path, "--dry-run")

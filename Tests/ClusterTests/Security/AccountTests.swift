@@ -52,7 +52,7 @@ extension RealPostgres {
                     app.databaseUrl, "update goods set number = number + 1 returning number", on: home)
                 #expect(found.output.hasPrefix("43\n"), "\(found.error)")
                 for words in [
-                    ["detach", "My-Shop"], ["database", "drop", "my_shop"],
+                    ["detach", "My-Shop"], ["database", "drop", "--yes", "my_shop"],
                     ["user", "drop", "my_shop_detached"],
                 ] {
                     let gone = try home.command(words)
@@ -111,10 +111,10 @@ extension RealPostgres {
                 var endpoint = home.entrance
                 (endpoint.user, endpoint.password, endpoint.database) = (name, created.password, database)
                 let session = try Session(endpoint, within: .seconds(10))
-                try expectRefusal(home, ["database", "drop", database], "--force")
+                try expectRefusal(home, ["database", "drop", "--yes", database], "--force")
                 try expectRefusal(home, ["user", "drop", name], database)
                 #expect(try session.value("select 1") == "1", "a refusal changes nothing")
-                #expect(try home.command("database", "drop", database, "--force").status == 0)
+                #expect(try home.command("database", "drop", "--yes", database, "--force").status == 0)
                 let operating = try Session(home.entrance, within: .seconds(10))
                 try operating.run("create table lent (); grant select on lent to \"o\"\"Neil b\"")
                 try expectNothingHalfDone(home, operating, droppingUser: name)
@@ -125,7 +125,7 @@ extension RealPostgres {
                 for needed in ["postgres", "repluser", "matriarch_admin"] {
                     try expectRefusal(home, ["user", "drop", needed], "needs that role")
                 }
-                try expectRefusal(home, ["database", "drop", "postgres"], "needs that database")
+                try expectRefusal(home, ["database", "drop", "--yes", "postgres"], "needs that database")
             }
         }
     }

@@ -237,7 +237,7 @@ private struct OperatorStory {
 
     private func setRules(_ text: String) throws {
         try cluster.machine.write(text, to: cluster.directory + "/rules.conf")
-        try primary.order("access", "set", cluster.directory + "/rules.conf")
+        try primary.order("access", "set", "--yes", cluster.directory + "/rules.conf")
     }
 
     /// Runs a script as root on the standby's machine, where `connect` is `matriarch connect --`.
@@ -259,7 +259,7 @@ private struct OperatorStory {
         try setRules("local all postgres peer\nhostssl all postgres 10.0.9.0/24 scram-sha-256\n")
         for line in [
             "connect -- -wc select", "user create ann", "user list", "database create wiki", "database list",
-            "attach shop", "detach shop", "database drop wiki", "user drop ann", "sessions",
+            "attach shop", "detach shop", "database drop wiki --yes", "user drop ann", "sessions",
         ] {
             let told = try run(line.split(separator: " ").map(String.init), on: standby, as: .root)
             #expect(told.status == 0, "\(line): \(told.error)")

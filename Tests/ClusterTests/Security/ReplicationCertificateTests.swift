@@ -60,7 +60,7 @@ extension RealPostgres.CertificateTests {
             try Tool.run(["cp", "-p", gone.memberFile, stolen])
             #expect(try knock(at: primary, showing: stolen) == "")
             try gone.losePower()
-            #expect(try primary.command("member", "remove", gone.name).status == 0)
+            #expect(try primary.command("member", "remove", "--yes", gone.name).status == 0)
             try cluster.until("Postgres turns it away", within: Arena.timeout) {
                 try knock(at: primary, showing: stolen).contains("certificate authentication failed")
             }

@@ -83,7 +83,7 @@ extension RealPostgres {
                 try cluster.machine.write(try read(copy) + "\n", to: try spare.setting("cluster_secret_file"))
                 try spare.start()
                 try cluster.until(.replica(spare.name), within: Arena.timeout)
-                let removal = try primary.order("member", "remove", spare.name).output
+                let removal = try primary.order("member", "remove", "--yes", spare.name).output
                 #expect(removal.contains("matriarch secret rotate"), "\(removal)")
                 try spare.stop()
 

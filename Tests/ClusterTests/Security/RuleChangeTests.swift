@@ -66,7 +66,7 @@ extension RealPostgres {
                 try stage.logins.change(to: RuleSet.membersTrusted.verdicts(in: stage.cluster)) {
                     try away.signal(SIGSTOP, .agent)
                     defer { #expect(throws: Never.self) { try away.signal(SIGCONT, .agent) } }
-                    try primary.order("access", "set", try stage.file(.membersTrusted))
+                    try primary.order("access", "set", "--yes", try stage.file(.membersTrusted))
                     #expect(try !isMemberTrusted())
                 }
                 try stage.cluster.until("the rules decide on that machine's own clients") {
@@ -185,8 +185,8 @@ private struct RuleStage {
     func set(_ rules: RuleSet?, on node: ClusterNode? = nil) throws {
         let node = node ?? cluster.nodes[0]
         try logins.change(to: (rules ?? .passwords).verdicts(in: cluster)) {
-            guard let rules else { return _ = try node.order("access", "reset") }
-            try node.order("access", "set", try file(rules))
+            guard let rules else { return _ = try node.order("access", "reset", "--yes") }
+            try node.order("access", "set", "--yes", try file(rules))
         }
     }
 

@@ -12,7 +12,7 @@ extension RealPostgres {
     struct SecurityAdviceTests {
         private static func setRules(_ text: String, _ cluster: Cluster) throws {
             try cluster.machine.write(text, to: cluster.directory + "/rules.conf")
-            try cluster.nodes[0].order("access", "set", cluster.directory + "/rules.conf")
+            try cluster.nodes[0].order("access", "set", "--yes", cluster.directory + "/rules.conf")
         }
 
         private static func withCluster(_ settings: [String: String], _ body: (Cluster) throws -> Void) throws
@@ -66,7 +66,7 @@ extension RealPostgres {
                 #expect(try logIns() == 0)
                 try node.order("config", "set", "tls=on")
                 #expect(try logIns() == 0)
-                try node.order("access", "reset")
+                try node.order("access", "reset", "--yes")
                 #expect(try logIns() == 0)
             }
         }

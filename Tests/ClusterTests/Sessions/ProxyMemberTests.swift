@@ -60,7 +60,7 @@ extension RealPostgres {
             try home.order("restart", "--rolling", within: Arena.timeout * 2)
             try cluster.until(.counted(2), within: Arena.timeout)
             try home.upgrade()
-            try home.order("upgrade", "finish")
+            try home.order("upgrade", "finish", "--yes")
             try cluster.until(.counted(2), within: Arena.timeout)
             try home.order("release", "--dry-run")
             try home.order("member", "remove", proxy.name, "--yes")

@@ -38,7 +38,7 @@ extension RealPostgres {
                 }
                 // The standby has not heard of this yet.
                 try primary.order("config", "set", "jit=off", "--no-wait")
-                #expect(try apply("").output.contains("jit: 'off' → not set"))
+                #expect(try apply("", "--yes").output.contains("jit: 'off' → not set"))
                 #expect(try export() == first)
             }
         }

@@ -121,7 +121,7 @@ extension RealPostgres {
                     #expect(found.output.contains(words), "\(found.output)")
                 }
                 #expect(try other.order("switchover", "--dry-run").output.contains("shop: public.carts"))
-                #expect(try other.order("switchover").error.contains("shop: public.carts"))
+                #expect(try other.order("switchover", "--yes").error.contains("shop: public.carts"))
                 let next = try Session(cluster.primary().database, within: Arena.timeout)
                 try next.run("drop database shop with (force)", within: Arena.timeout)
                 try next.run("drop role elder")

@@ -107,7 +107,7 @@ extension RealPostgres {
         func reboots() throws {
             try withSites(nodes: 1) { sites in
                 let (node, other) = (sites.first.nodes[0], sites.second.nodes[0])
-                _ = try node.demand(try sites.demotion(of: sites.first), within: Arena.timeout)
+                _ = try node.demand(try sites.demotion(of: sites.first) + ["--yes"], within: Arena.timeout)
                 try node.losePower()
                 try node.returnPower()
                 try sites.first.until(
@@ -207,7 +207,8 @@ extension RealPostgres {
                     return false
                 }
 
-                let told = try lost.nodes[0].demand(try sites.demotion(of: lost), within: Arena.timeout)
+                let told = try lost.nodes[0].demand(
+                    try sites.demotion(of: lost) + ["--yes"], within: Arena.timeout)
                 #expect("\(told)".contains("those writes are discarded"), "\(told)")
                 try lost.untilFollowing()
                 try lost.untilReplayed(from: kept.nodes[0].entrance)
@@ -232,9 +233,12 @@ extension RealPostgres {
 
                 let question = try first.nodes[0].commandAtTerminal(try sites.demotion(of: first))
                 #expect(question.status == 1 && question.output.contains("saves at most 1"), "\(question)")
+                let scripted = try first.nodes[0].command(try sites.demotion(of: first))
+                #expect(scripted.status == 1 && scripted.error.contains("pass --yes"), "\(scripted)")
                 #expect(count("cluster-demoted", at: first) == 0)
 
-                let told = try first.nodes[0].demand(try sites.demotion(of: first), within: Arena.timeout)
+                let told = try first.nodes[0].demand(
+                    try sites.demotion(of: first) + ["--yes"], within: Arena.timeout)
                 #expect("\(told)".contains("those writes are discarded"), "\(told)")
                 try untilMoved(from: first, sites)
                 #expect(count("clone", at: first) == clones)

@@ -131,7 +131,7 @@ extension RealPostgres {
             _ = try old.value("create role site login replication password 'far'")
             let rules = old.directory + "/rules.conf"
             try Files.replaceDurably(rules, Array("host all,replication all all md5\n".utf8), mode: 0o644)
-            try old.order("access", "set", rules)
+            try old.order("access", "set", "--yes", rules)
             try second.follow([old.address], port: 5433, as: "site", password: "far")
             try new.start()
             try untilGreen(second)

@@ -20,7 +20,7 @@ extension RealPostgres {
             defer { _ = try? source.destroy() }
             try origin.ask("create role site login replication password 'far away'; select 1")
             let rules = "hostssl replication site all scram-sha-256\nhost all all all scram-sha-256\n"
-            try source.primary().order("access", "set", try origin.file("rules", rules))
+            try source.primary().order("access", "set", "--yes", try origin.file("rules", rules))
             let site = try Arena.makeCluster(nodes: nodes, placement: .loopback, lease: .seconds(4))
             defer { _ = try? site.destroy() }
             try site.follow(source.nodes.map(\.address), port: 5433, as: "site", password: "far away")

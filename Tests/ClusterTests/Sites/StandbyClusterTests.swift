@@ -52,7 +52,7 @@ extension RealPostgres {
             let source = origin.cluster
             try origin.ask("create role site login replication password 'far away'; select 1")
             let rules = "hostssl replication site all scram-sha-256\nhost all all all scram-sha-256\n"
-            try source.primary().order("access", "set", try origin.file("rules", rules))
+            try source.primary().order("access", "set", "--yes", try origin.file("rules", rules))
             let cluster = try Arena.makeCluster(placement: .loopback, lease: .seconds(4))
             try cluster.follow(source.nodes.map(\.address), port: 5433, as: "site", password: "far away")
             // Without it the role `postgres` keeps the password of the source, by which the test logs in.

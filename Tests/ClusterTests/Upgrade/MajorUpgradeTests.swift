@@ -44,7 +44,7 @@ extension RealPostgres {
                     !trial.writer.errors.contains { $0.0.contains("no primary") }, "\(trial.writer.errors)")
                 #expect(try primary.command("reinit", reserve.name).error.contains("upgrade finish"))
 
-                try primary.order("upgrade", "finish")
+                try primary.order("upgrade", "finish", "--yes")
                 try cluster.expectSound(on: NewPostgres.major)
                 #expect(try cluster.nodes.map(inode) == inodes)
                 #expect(try cluster.nodes.allSatisfy { try $0.value(Self.sum) == sum })

@@ -94,7 +94,7 @@ extension RealPostgres {
             try cluster.machine.write(
                 "host all ann all radius radiusservers=127.0.0.1 radiussecrets=s\n", to: rules)
             try node.order("config", "set", "standard_conforming_strings=off", "max_locks_per_transaction=99")
-            try node.order("access", "set", rules)
+            try node.order("access", "set", "--yes", rules)
             expect(
                 try node.command(NewPostgres.upgrade + ["--dry-run"]), 1,
                 "lacks support for the method radius", "lacks support for standard_conforming_strings = off",
@@ -177,7 +177,7 @@ extension RealPostgres {
                 let standby = cluster.others(than: primary)[0]
                 expect(try primary.command("upgrade", "--to", "next", "--dry-run"), 64, "up to 19")
                 expect(try primary.command(NewPostgres.upgrade.dropLast()), 1, "pass --yes to confirm")
-                expect(try primary.command("upgrade", "finish"), 1, "has had no upgrade")
+                expect(try primary.command("upgrade", "finish", "--yes"), 1, "has had no upgrade")
                 expect(try primary.command("upgrade", "--to", "14", "--dry-run"), 1, "a later version")
                 expect(
                     try primary.command("upgrade", "--to", major, "--bin-directory", "/none", "--dry-run"), 1,

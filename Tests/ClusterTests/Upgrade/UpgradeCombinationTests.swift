@@ -72,7 +72,7 @@ extension RealPostgres {
             _ = try reserve.stop()
             try primary.order("config", "set", "transaction_timeout=1h")
             try cluster.machine.write("host all /^post all scram-sha-256\n", to: rules)
-            try primary.order("access", "set", rules)
+            try primary.order("access", "set", "--yes", rules)
             try reserve.start()
             let client = try Session(primary.entrance, within: .seconds(10))
             let remedies = [

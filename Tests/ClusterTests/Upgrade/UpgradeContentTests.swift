@@ -51,7 +51,7 @@ extension RealPostgres {
                     seenBy: cluster.others(than: away))
                 let before = Moment.current
                 #expect(try cluster.primary().upgrade().contains("will not wait for \(away.name)"))
-                try cluster.primary().order("upgrade", "finish")
+                try cluster.primary().order("upgrade", "finish", "--yes")
                 try away.returnPower()
                 try expectContent(on: NewPostgres.major)
                 #expect(
@@ -198,7 +198,7 @@ extension RealPostgres {
             try cluster.primary().upgrade()
             consumer.join()
             #expect(try Files.readText(cluster.directory + "/changes").contains("n[integer]:1"))
-            try cluster.primary().order("upgrade", "finish")
+            try cluster.primary().order("upgrade", "finish", "--yes")
             _ = try run("insert into notes values (2)")
             try cluster.expectSound(on: NewPostgres.major)
             try cluster.primary().order("switchover")

@@ -77,7 +77,7 @@ extension RealPostgres {
                     try cluster.expectSound(on: ChosenPostgres.major)
                 }
                 try cluster.primary().upgrade()
-                try cluster.primary().order("upgrade", "finish")
+                try cluster.primary().order("upgrade", "finish", "--yes")
                 try cluster.expectSound(on: NewPostgres.major)
                 try trial.expectNothingLost()
             }
@@ -92,7 +92,7 @@ extension RealPostgres {
                     [step, "installed"].contains(stage(of: $0))
                 }
                 #expect(phase == "switched" || step == "begun")
-                if phase == "switched" { try cluster.primary().order("upgrade", "finish") }
+                if phase == "switched" { try cluster.primary().order("upgrade", "finish", "--yes") }
                 try cluster.expectSound(on: phase == "switched" ? NewPostgres.major : ChosenPostgres.major)
                 try trial.expectNothingLost()
             }

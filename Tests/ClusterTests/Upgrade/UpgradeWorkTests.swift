@@ -30,7 +30,7 @@ extension RealPostgres {
             let kept = primary.stateDirectory + "/logs/upgrade-to-\(NewPostgres.major)"
             #expect(said.contains("pg_upgrade said: ") && said.contains(kept + "/update_extensions.sql"))
             #expect(try Files.list(kept).sorted() == ["pg_upgrade.log", "update_extensions.sql"])
-            try primary.order("upgrade", "finish")
+            try primary.order("upgrade", "finish", "--yes")
             try cluster.untilCheckPasses()
             try primary.order("switchover")
             try cluster.untilCheckPasses()

@@ -142,7 +142,7 @@ extension HealthQuery {
     private static let unloggedTables = HealthQuery(
         subject: "unlogged", severity: .warning,
         statement: """
-            select 'a switchover or failover empties the unlogged tables of database ' || current_database()
+            select '\(UnloggedTableWarning.start)' || current_database()
                        || ': ' || \(someNames),
                    'to keep the rows, make each table logged. Choose a quiet time, because the table is '
                        || 'locked and rewritten. Publications FOR ALL TABLES will then include the table. '

@@ -158,19 +158,22 @@ extension Node {
         }
     }
 
-    /// On the Raft leader, asks the data members to stop receiving WAL and to report their WAL position. The
+    /// On the Raft leader, asks the members to stop receiving WAL and to report their WAL position. The
     /// request is repeated until the member's answer is final.
     mutating func askForFreezes() {
         guard isLeader, needsFreeze, let document, let promotion = leadership?.promotion else { return }
         if failover.owedFreeze?.term != raft.term { handleFreezeRequest(raft.term, from: identity) }
-        for member in document.members where member.kind == .data && member.id != me {
+        // With asynchronous replication, a witness may be the only member that has heard how far the last
+        // primary got.
+        let asksWitnesses = document.durability.allowsLoss
+        for member in document.members where (member.kind == .data || asksWitnesses) && member.id != me {
             // A member that reported an obstacle to its promotion is asked again even after a final answer.
             // The obstacle may disappear, or be forgotten when the member's agent restarts.
-            guard !promotion.isFinal(member.id) || promotion.answer(of: member.id)?.unpromotable != nil else {
-                continue
-            }
+            let mayChange = member.kind == .data && promotion.answer(of: member.id)?.unpromotable != nil
+            guard !promotion.isFinal(member.id) || mayChange else { continue }
             send(.freeze(term: raft.term), to: .member(member.id))
         }
+        if asksWitnesses { return }
         // A witness has no WAL to freeze, and only its vote in the election is needed, so the leader fills in
         // the witness's answer itself.
         for member in document.members where member.kind == .witness && promotion.answer(of: member.id) == nil

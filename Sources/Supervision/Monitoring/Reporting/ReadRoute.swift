@@ -2,6 +2,28 @@ import Consensus
 
 /// Chooses the standby to which this node's proxy sends read-only sessions.
 extension Node {
+    /// The largest value of `proxy_readonly_maximum_lag`, which turns the limit off.
+    private static let unlimitedLag: UInt64 = 1 << 40
+    private static let silenceBeforeUnknownLag = Duration.seconds(30)
+
+    /// Whether a primary may have written any amount of WAL of which this node has not heard. That is ruled
+    /// out if a majority of the voters is reachable and has no primary.
+    var isLagUnknown: Bool {
+        guard !isLeader, now - peers.leaderHeardAt > Self.silenceBeforeUnknownLag, let document else {
+            return false
+        }
+        return !document.voters.isMajority { voter in
+            guard voter != me else { return true }
+            guard isReachable(voter), let report = peers.report(of: voter)?.report else { return false }
+            return report.role != .primary && !report.streaming
+        }
+    }
+
+    /// Whether the read port must refuse new sessions, because an unknown lag is within no limit.
+    public func refusesReads(within maximumLag: UInt64) -> Bool {
+        maximumLag < Self.unlimitedLag && isLagUnknown
+    }
+
     /// Returns the best standby for read-only sessions, or nil if no standby is healthy and within
     /// `maximumLag` bytes of the last known WAL position of a primary.
     ///
@@ -14,6 +36,7 @@ extension Node {
     /// - The standby is this member, or else is the next member in name order. This spreads the nodes over
     ///   equally good standbys.
     public func standbyForReads(within maximumLag: UInt64) -> Member? {
+        if refusesReads(within: maximumLag) { return nil }
         let able = document?.members.compactMap { member in
             readableReport(of: member, within: maximumLag).map { (member, distance(to: member, $0)) }
         }

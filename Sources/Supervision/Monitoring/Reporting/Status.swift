@@ -146,7 +146,9 @@ extension Node {
         line.unprotectedSlots = heard.report.unprotectedSlots ?? []
         line.wantedRegion = heard.report.wantedRegion
         line.pendingRestart = !line.pendingSettings.isEmpty
-        if let mine = heard.report.replayed ?? heard.report.position?.lsn, let theirs = peers.lastPrimary {
+        if let mine = heard.report.replayed ?? heard.report.position?.lsn, let theirs = peers.lastPrimary,
+            !isLagUnknown
+        {
             line.lagBytes = member.id.name == primary ? 0 : mine.behind(theirs.lsn)
             // Postgres measures the lag in seconds only for its directly connected standbys, and only
             // until they have replayed all WAL. Otherwise the lag is estimated from the primary's recent WAL

@@ -17,7 +17,7 @@
       when: matriarch_exported.rc != 0
     - name: Give the cluster its settings
       ansible.builtin.command:
-        cmd: matriarch config apply - --json {{ '--dry-run' if ansible_check_mode else '' }}
+        cmd: matriarch config apply - --json --yes {{ '--dry-run' if ansible_check_mode else '' }}
         stdin: "{{ lookup('ansible.builtin.template', 'cluster.conf.j2') }}"
       register: matriarch_applied
       changed_when: matriarch_applied.rc == 0 and (matriarch_applied.stdout | from_json).changed
@@ -46,7 +46,7 @@
   block:
     - name: Give the cluster the access rules
       ansible.builtin.command:
-        cmd: matriarch access set - {{ '--dry-run' if ansible_check_mode else '' }}
+        cmd: matriarch access set - --yes {{ '--dry-run' if ansible_check_mode else '' }}
         stdin: "{{ matriarch_access_rules | trim }}"
       register: matriarch_access_set
       changed_when: matriarch_access_set.rc == 0
