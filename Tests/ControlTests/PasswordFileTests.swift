@@ -1,5 +1,6 @@
 import Config
 import Glibc
+import Supervision
 import TestSupport
 import Testing
 

@@ -125,7 +125,9 @@ public final class ClusterNode: Sendable {
     ///
     /// Linux shares the processor among sessions first, and each process of Postgres has its own. In this
     /// process's session all agents together would get as much as one backend.
-    public func start(environment: [String: String] = [:]) throws {
+    public func start() throws { try start(environment: [:]) }
+
+    public func start(environment: [String: String]) throws {
         let machine = installation.machine
         let words =
             place.prefix + withVolume + machine.asPostgres
