@@ -49,7 +49,10 @@ enum NodeTagParser {
     /// Refuses a label that was probably meant as a tag. As a label it would silently have no effect.
     private static func checkLabel(_ label: String) throws(InvalidSettingValue) {
         let (known, key) = (words + withValue + [patroniPriority], name(of: label))
-        if !known.contains(key), let meant = SpellingSuggestion.match(for: key.lowercased(), among: known) {
+        let meant =
+            known.first { $0.sorted() == key.lowercased().sorted() }
+            ?? SpellingSuggestion.match(for: key.lowercased(), among: known)
+        if !known.contains(key), let meant {
             throw .bad("'\(key)' is too close to a tag's name to be a label; did you mean '\(meant)'?")
         }
         let parts = label.split { $0.isWhitespace || $0 == ";" }.map { name(of: String($0)) }

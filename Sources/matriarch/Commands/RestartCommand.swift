@@ -122,17 +122,15 @@ struct RestartCommand: Subcommand {
         _ = wait { report in
             report.members.contains { replicas.contains($0.name) && $0.unprotectedSlots.isEmpty }
         }
-        let plan = conversation.ask(.failover, [.dryRun: "true"], as: CommandAnswer.self).value
-        if let loss = plan?.content.first(where: { UnloggedTableWarning.matches($0.text) }) {
-            tell(.plain("\(primary) is restarted in place, because \(loss.text)"))
+        let reply = conversation.ask(.failover, [:], as: CommandAnswer.self, onLine: conversation.printLine)
+        if let loss = reply.failure?.split(separator: "\n").first, UnloggedTableWarning.matches(String(loss)) {
+            tell(.plain("\(primary) is restarted in place, because \(loss)"))
             return .done
         }
-        // If the dry run has failed, the request itself reports why.
-        let (code, accepted) = conversation.askForChange([:], command: .failover)
-        guard let accepted else {
-            return fail(code, "the standbys were restarted, but the primary \(primary) was not")
+        guard let answer = reply.value else {
+            return fail(reply.failed(), "the standbys were restarted, but the primary \(primary) was not")
         }
-        accepted.answer.content.filter(\.isWarning).forEach(tell)
+        answer.content.filter(\.isWarning).forEach(tell)
         tell(.plain("Switching over from \(primary)"))
         let waited = wait(for: primary) { $0.writable && $0.primary != primary && streams(primary, $0) }
         return waited == .done ? .done : stopped(at: primary, waited)

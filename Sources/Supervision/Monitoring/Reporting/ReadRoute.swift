@@ -8,7 +8,7 @@ extension Node {
 
     /// Whether a primary may have written any amount of WAL of which this node has not heard. That is ruled
     /// out if a majority of the voters is reachable and has no primary.
-    var isLagUnknown: Bool {
+    private var isLagUnknown: Bool {
         guard !isLeader, now - peers.leaderHeardAt > Self.silenceBeforeUnknownLag, let document else {
             return false
         }
@@ -18,6 +18,9 @@ extension Node {
             return report.role != .primary && !report.streaming
         }
     }
+
+    /// The primary's WAL position, against which the lag of a standby is measured; nil if the lag is unknown.
+    var positionForLag: WALPosition? { isLagUnknown ? nil : peers.lastPrimary }
 
     /// Whether the read port must refuse new sessions, because an unknown lag is within no limit.
     public func refusesReads(within maximumLag: UInt64) -> Bool {

@@ -146,9 +146,7 @@ extension Node {
         line.unprotectedSlots = heard.report.unprotectedSlots ?? []
         line.wantedRegion = heard.report.wantedRegion
         line.pendingRestart = !line.pendingSettings.isEmpty
-        if let mine = heard.report.replayed ?? heard.report.position?.lsn, let theirs = peers.lastPrimary,
-            !isLagUnknown
-        {
+        if let mine = heard.report.replayed ?? heard.report.position?.lsn, let theirs = positionForLag {
             line.lagBytes = member.id.name == primary ? 0 : mine.behind(theirs.lsn)
             // Postgres measures the lag in seconds only for its directly connected standbys, and only
             // until they have replayed all WAL. Otherwise the lag is estimated from the primary's recent WAL
