@@ -123,7 +123,8 @@ struct RestartCommand: Subcommand {
             report.members.contains { replicas.contains($0.name) && $0.unprotectedSlots.isEmpty }
         }
         let reply = conversation.ask(.failover, [:], as: CommandAnswer.self, onLine: conversation.printLine)
-        if let loss = reply.failure?.split(separator: "\n").first, UnloggedTableWarning.matches(String(loss)) {
+        if let loss = reply.failure?.split(separator: "\n").first, UnloggedTableWarning.matches(String(loss))
+        {
             tell(.plain("\(primary) is restarted in place, because \(loss)"))
             return .done
         }
