@@ -16,6 +16,7 @@ extension RealPostgres {
             do {
                 try cluster.start()
                 try cluster.until(cluster.isWhole, within: Arena.timeout)
+                try cluster.until(.counted(1), within: Arena.timeout)
                 let primary = try cluster.primary()
                 #expect(primary.name != witness.name)
                 let seen = try #require(try primary.view().member(witness.name))

@@ -246,10 +246,10 @@ extension RealPostgres {
 
         private func refusals(on node: ClusterNode, _ cluster: Cluster) throws {
             let file = node.directory + "/bad.password"
-            try cluster.machine.write("ends with a space \n", to: file)
+            try cluster.machine.write("has a\ttab\n", to: file)
             for (words, said) in [
                 (["somebody"], "must be operator or replication"),
-                (["operator", "--password-file", file], "ends with a space"),
+                (["operator", "--password-file", file], "control character"),
                 (["operator", "--password-file", file + ".none"], "No such file"),
                 (["operator", "--password-file", "-"], "is empty"),
                 (["operator", "--password=x"], "no such flag"),
