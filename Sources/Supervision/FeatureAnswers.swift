@@ -11,7 +11,10 @@ import Consensus
 
 extension Node {
     /// Whether the local primary may let clients in. Normally true.
-    var mayAdmitClients: Bool { !view.isHeldForUpgrade && !isClosedForRestart && !view.isDemoting }
+    var mayAdmitClients: Bool { !view.isHeldForUpgrade && !isClosedForRestart && !isPrimaryRetired }
+
+    /// What a primary that is otherwise ready must wait for before it first lets clients in. Normally nil.
+    var reasonToDelayOpening: String? { followerWait }
 
     /// Whether the Raft leader may start a failover, which makes a new primary. Normally true.
     ///
@@ -23,11 +26,12 @@ extension Node {
 
     /// Whether the cluster has given up having a primary, so that the present one must not be opened,
     /// restarted or replaced. Normally false.
-    var isPrimaryRetired: Bool { view.isDemoting }
+    var isPrimaryRetired: Bool { view.isDemoting || isSuperseded }
 
     /// The reason why a suspended primary must not continue. Normally nil.
     var reasonToKeepPrimaryDown: String? {
         if view.isDemoting { return "the cluster was demoted to a standby cluster" }
+        if isSuperseded || mayBeSuperseded { return "a standby cluster may have taken over" }
         return view.isHeldForUpgrade || holdsOtherSystem ? "an upgrade is under way" : nil
     }
 

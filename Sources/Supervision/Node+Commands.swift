@@ -4,6 +4,9 @@ import Consensus
 extension Node {
     mutating func handle(_ command: Command, _ request: RequestID) {
         switch command {
+        case .promoteCluster(_, _, asCopy: true) where mixedVersions != nil:
+            // A leader of release 0.6 would not see that the promotion is for a copy.
+            return refuse(request, mixedVersions ?? "")
         case .switchover, .signalSwitchover, .promoteCluster: requests.willBeRepeated(request)
         case .demoteCluster:
             // Refuse the command while members run different releases. A leader that runs release 0.4 does
@@ -135,8 +138,8 @@ extension Node {
         case (.release(let dryRun), let document?): return handleReleaseCommand(dryRun: dryRun, document)
         case (.upgrade(let request), let document?): return handleUpgradeCommand(request, document)
         case (.reinitialize(let member), let document?): return handle(.reinitialize, of: member, document)
-        case (.promoteCluster(let dryRun, let force), let document?):
-            return handlePromoteClusterCommand(dryRun: dryRun, force: force, document)
+        case (.promoteCluster(let dryRun, let force, let asCopy), let document?):
+            return handlePromoteClusterCommand(dryRun: dryRun, force: force, asCopy: asCopy == true, document)
         case (.demoteCluster(let login, let dryRun), let document?):
             return handleDemoteClusterCommand(to: login, dryRun: dryRun, document)
         case (.signalSwitchover, _), (.restartPostgres, _):

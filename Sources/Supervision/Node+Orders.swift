@@ -50,9 +50,9 @@ extension Node {
         switch job.order {
         case .promote(let plan): concludePromotion(plan, outcome)
         case .follow(let upstream):
-            // Postgres runs, even if the order that started it was reported as failed.
-            if succeeded { jobs.postgresStarted() }
             if succeeded {
+                // Postgres runs, even if the order that started it was reported as failed.
+                jobs.postgresStarted()
                 postgres.nowFollows(upstream)
                 forgetLostBranches()
                 rejoin.forgetComparison()

@@ -4,8 +4,6 @@ public import Consensus
 /// shared state that Raft replicates), and the rules that decide what the agent does next.
 ///
 /// The daemon feeds a node real events, and the simulator feeds the same code simulated events and faults.
-/// `step` applies one event, evaluates the rules until they have nothing more to do, and returns the effects
-/// that the caller must carry out.
 ///
 /// A node consists of parts, such as `Fence` and `PostgresJobs`. Rules can read the whole node. Each part is
 /// changed only by the methods in its own file, and has no access to the node. This file and
@@ -45,6 +43,7 @@ public struct Node: Sendable {
     var paths = PathTracker()
     var readiness = ReadinessState()
     var partner = PartnerSiteMonitor()
+    var followers = FollowerMonitor()
 
     // The state of work in progress.
     var jobs = PostgresJobs()
@@ -275,6 +274,7 @@ public struct Node: Sendable {
             countFrozen()
             watchSyncStandbys()
             watchRegions()
+            watchFollowers()
             watchFaults()
             watchPlannedStop()
             answerFreeze()

@@ -47,7 +47,7 @@ extension Assumption {
     static let notLeadingDemotion = Assumption(
         "While the cluster is being demoted, this member is neither its leader nor its last primary.",
         ensuredBy: [.awaitSource],
-        holds: { !$0.isPrimaryRetired || !$0.isLeader && !$0.isPrimaryOnRecord })
+        holds: { !$0.view.isDemoting || !$0.isLeader && !$0.isPrimaryOnRecord })
 
     static let clusterHasDatabase = Assumption(
         "The cluster is bootstrapped: the document has a system identifier.",

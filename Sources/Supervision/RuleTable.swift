@@ -89,7 +89,10 @@ extension RulePhase {
         RulePhase(
             "free disk space", assumes: [.clusterHasDatabase, .dataIsNotForeign],
             [.makeRoom, .cloneFullDisk, .weighClone]),
-        RulePhase("rule out a primary at another site", [.askPartner, .unfollowedSource, .awaitPartner]),
+        // Beside the rules: `watchFollowers` notes which standby clusters stream, and which were promoted.
+        RulePhase(
+            "rule out a primary at another site",
+            [.recordSuccessor, .stopForSuccessor, .superseded, .askPartner, .unfollowedSource]),
     ]
 
     /// These phases are for the member that the cluster document records as the primary.
@@ -131,6 +134,7 @@ extension RulePhase {
                 .returnVote,
                 .retireInstance, .shrinkVoters, .removeMember, .admit, .redescribe, .removeDead, .changeLease,
                 .growVoters, .changeRelays, .changeCascades, .repairSlots, .recordFormerSource,
+                .recordFollowers,
                 .enforceAddresses, .noteAliases, .endAliases, .beginAliases, .noteCertificates, .stepTLS,
                 .retireKeys, .retirePasswords, .tendUpgrade, .tendArchive, .leaveUnready,
                 .impairedSwitchover, .primary,

@@ -103,6 +103,19 @@ struct ReadinessTests {
         #expect(cluster.primary != primary)
     }
 
+    @Test(arguments: [Unreadiness.replacedPrograms, .lostSharedMemory])
+    func aPrimaryWithUnloggedRowsIsRestartedInPlace(_ kind: Unreadiness) throws {
+        let cluster = Cluster(3) {
+            ($0.provesReadiness, $0.hasUnloggedRows, $0.synchronousMode) = (true, true, .automatic)
+        }
+        try #require(cluster.run(within: .seconds(60)) { $0.isWhole } != nil)
+        let primary = try #require(cluster.primary)
+        let timeline = cluster.machine(primary).postgres.position.timeline
+        cluster.makeUnready(primary, by: kind)
+        #expect(cluster.run(within: .seconds(60)) { !$0.isUnready(primary) && $0.isWhole } != nil)
+        #expect(cluster.primary == primary && cluster.machine(primary).postgres.position.timeline == timeline)
+    }
+
     @Test func aPrimaryStaysWhileNoOtherMemberWouldDoBetter() throws {
         let (cluster, primary, standbys) = try cluster()
         let term = cluster.highestTerm

@@ -76,6 +76,14 @@ struct SwarmTests {
         #expect(outcome.violation == nil, "matriarch-simulate --seed \(seed) --minutes 2 shows why")
     }
 
+    @Test(.tags(.sweep), arguments: Options.Layout.allCases)
+    func eachLayoutLosesNothingWithUntouchedSettings(_ layout: Options.Layout) throws {
+        let seed = try #require(
+            (1...200).first { Options.swarm(seed: $0, setup: .untouched).layout == layout })
+        let outcome = simulation(seed, minutes: 2, setup: .untouched).run()
+        #expect(outcome.violation == nil && outcome.acknowledgedWrites > 0)
+    }
+
     @Test(.tags(.sweep), arguments: [Options.Setup.sites, .clones], 1...3 as ClosedRange<UInt64>)
     func aFewSeedsWithASecondSiteOrClonesPass(_ setup: Options.Setup, _ seed: UInt64) {
         #expect(

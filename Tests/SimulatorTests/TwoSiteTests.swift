@@ -70,13 +70,15 @@ import Testing
             try untilFollowing(site)
         }
 
-        /// The first site shuts down cleanly, the second is promoted, and the first opens again.
+        /// The first site shuts down cleanly, the second is promoted, and an operator reopens the first.
         func split() throws {
             var isDown = false
             first.shutDown { isDown = true }
             try until { isDown }
             try promote(second)
             for machine in first.machines { machine.agent.start() }
+            try until { first.newestCommitted?.document.successorSite != nil }
+            try promote(first, force: true)
             try until { Settled.complaint(in: first) == nil && Settled.complaint(in: second) == nil }
         }
 
@@ -192,6 +194,56 @@ import Testing
         #expect(try sites.demote(sites.second))
         try sites.untilFollowing(sites.second)
         try sites.move(from: sites.first)
+    }
+
+    @Test(arguments: [1, 3]) func aLostSiteNeverOpensBesideItsPromotedFollower(_ members: Int) throws {
+        let sites = try Sites(members: members)
+        for machine in sites.first.machines { machine.crash() }
+        try sites.promote(sites.second, force: true)
+        #expect(sites.second.hasProblem(.commitsLost, naming: "at the source"))
+        for machine in sites.first.machines { machine.boot() }
+        sites.expectClosed(sites.first)
+        // It has recorded the promotion, so it needs no second notice.
+        sites.first.network.separate(sites.first.machines, from: sites.second.machines)
+        for machine in sites.first.machines { machine.crash() }
+        for machine in sites.first.machines { machine.boot() }
+        sites.expectClosed(sites.first)
+        try sites.order(.promoteCluster(dryRun: false, force: false), at: sites.first, expecting: .refused)
+        sites.first.network.heal()
+        try sites.demote(sites.first)
+        try sites.untilFollowing(sites.first)
+        try sites.move(from: sites.second)
+    }
+
+    @Test func aSiteOpensWhileItsFollowerIsSilentAndClosesWhenItHearsOfThePromotion() throws {
+        let sites = try Sites()
+        sites.first.network.separate(sites.first.machines, from: sites.second.machines)
+        for machine in sites.first.machines { machine.crash() }
+        try sites.promote(sites.second, force: true)
+        for machine in sites.first.machines { machine.boot() }
+        try sites.until(within: .seconds(30)) { sites.first.openPrimary != nil }
+        sites.first.network.heal()
+        try sites.until(within: .seconds(7)) { sites.first.openPrimary == nil }
+        sites.expectClosed(sites.first)
+        #expect(!sites.first.machines.contains { $0.postgres.isWritable })
+    }
+
+    @Test func anOrdinaryFailoverDoesNotWaitForASilentFollower() throws {
+        let sites = try Sites()
+        for machine in sites.second.machines { machine.crash() }
+        try #require(sites.first.openPrimary).crash()
+        try sites.until(within: .seconds(8)) { sites.first.openPrimary != nil }
+    }
+
+    @Test func aCopyLeavesItsSourceOpenAndRaisesNoAlarm() throws {
+        let sites = try Sites()
+        try sites.order(.promoteCluster(dryRun: false, force: false, asCopy: true), at: sites.second)
+        try sites.until { sites.second.openPrimary != nil }
+        let address = try #require(sites.first.openPrimary).address
+        let hasNoticed = sites.first.run(until: sites.first.now + .seconds(60)) {
+            sites.first.openPrimary == nil || sites.second.hasProblem(.splitBrain, naming: address)
+        }
+        #expect(!hasNoticed && !sites.second.hasProblem(.commitsLost, naming: "WAL"))
     }
 
     @Test func aFormerSourceThatIsStartedAgainDoesNotKeepThePromotedSiteClosed() throws {

@@ -52,7 +52,9 @@ struct RulePrecedence: Sendable {
             .awaitUpgrade, before: .startFrozen, otherwise: "Postgres starts while its files are converted"),
         .init(
             .unfollowedSource, before: .reopen, otherwise: "a primary opens beside the one at another site"),
-        .init(.awaitPartner, before: .reopen, otherwise: "a primary opens before the other site was asked"),
+        .init(.superseded, before: .reopen, otherwise: "a primary opens beside its promoted standby cluster"),
+        .init(.recordSuccessor, before: .superseded, otherwise: "a reboot opens the former source again"),
+        .init(.stopForSuccessor, before: .superseded, otherwise: "the former source's primary keeps running"),
         .init(.arm, before: .awaitLease, otherwise: "the guard is never armed"),
         .init(.leaseRunsOut, before: .startPrimary, otherwise: "Postgres starts, only to be fenced at once"),
         .init(

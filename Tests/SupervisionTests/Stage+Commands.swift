@@ -34,7 +34,6 @@ extension Stage {
         case "reason": say(node?.ownReport().reason ?? "none")
         case "proxies": try answerAsProxies(command)
         case "wal": upstreamWAL = UpstreamWAL(rawValue: command.bare.first ?? "") ?? .same
-        case "partner": isPartnerSlow = true
         case "namesake": meetNamesake(command)
         case "hung-write": beginHungWrite()
         default: try performAsPeer(command)
@@ -196,7 +195,7 @@ extension Stage {
         let isMeant: (PostgresOperationKind) -> Bool = {
             if command.has("room") { return $0 == .makeRoom }
             if command.has("checkpoint") { return $0 == .checkpoint }
-            if command["source"] != nil { return $0 == .surveySource || $0 == .askPartner }
+            if command["source"] != nil { return $0 == .surveySource }
             if command.has("upgrade") { return $0.lane == .upgrade }
             return command.has("archive") ? $0 == .archive : ($0.lane != .foreground) == wanted
         }

@@ -27,7 +27,7 @@ extension Stage {
             let end = WALPosition(timeline: plan.upstream.timeline, lsn: LSN(lsn))
             outcome.comparison = comparison(of: plan.own, with: history(endingAt: end, knowing: []))
             if outcome.comparison == nil { outcome.result = .failed("no answer") }
-        case .surveySource(let plan) where plan.purpose == .partner && !isPartnerSlow:
+        case .surveySource(let plan) where plan.purpose == .partner:
             outcome.source = SourceClusterStatus()
         default: return false
         }

@@ -38,8 +38,8 @@ import Testing
 /// - `start … [follows-source] [suspends] [backups=/b] [delay=60s]`; `done source=2:0/500` ends a look at
 ///   the source; `ask demote [dry-run]`, `ask promote [force]`, `postgres primary other-site=0/700`,
 ///   `start … demoted`, `start … follows-source was-demoted`, `done background slots=… synced`
-/// - `wal same|twin|gone|behind|silent` what each later comparison of WAL finds; after `partner slow`,
-///   `done source=3:0/500` ends a question to the partner
+/// - `wal same|twin|gone|behind|silent` what each later comparison of WAL finds
+/// - `start … followed` has a standby cluster; `postgres primary … follower=streams|promoted` is its session
 /// - `copy b address=10.0.9.b [no-original]` a message of another agent with b's name; `refused-as-copy b
 ///   [original=]` is b's verdict about this agent, and `namesake [dialled]` a greeting under its own name
 /// - `short descriptors [silent]`, `crashed agent`, `paths [lost=b,c] [passed=b]`; a peer's checks are
@@ -78,8 +78,6 @@ final class Stage {
     var lives: [MemberID: (nonce: BootNonce, life: StateSequence)] = [:]
     var sequence: UInt64 = 0
     var upstreamWAL = UpstreamWAL.same
-    /// Unless this is set, a question to the partner finds at once that Postgres does not run there.
-    var isPartnerSlow = false
 
     /// What must never happen and did; a test fails on the first.
     var complaints: [String] = []

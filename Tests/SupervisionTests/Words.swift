@@ -132,6 +132,7 @@ struct Words {
         }
         if command.has("demoted") { document.demotion = Self.source }
         if command.has("follows-source") { document.source = StandbySource(login: Self.source) }
+        if command.has("followed") { document.followers = ["standby_far_1a2b"] }
         if command.has("was-demoted") { document.sourceSince = 1 }
         if command.has("reset") { document.walResetEpoch = document.primary?.epoch }
         document.formerSource = command.has("promoted-by-0.4") ? nil : document.formerSource ?? []
@@ -295,6 +296,13 @@ struct Words {
         if let lsn = command["other-site"].flatMap({ LSN($0) }) {
             report.standbys.append(
                 .init(name: "standby_site", state: "streaming", flushed: lsn, replayed: lsn, lagSeconds: 0))
+        }
+        if let session = command["follower"] {
+            let (slot, lsn) = ("standby_far_1a2b", session == "streams" ? report.position?.lsn : nil)
+            report.standbys.append(
+                .init(
+                    name: lsn == nil ? StandbySource.promotionNotice(ofSlot: slot) : slot, state: "streaming",
+                    flushed: lsn, replayed: lsn, lagSeconds: nil, slot: lsn == nil ? nil : slot))
         }
         if let text = command["unusable"] { report.unusable = String(text.map { $0 == "_" ? " " : $0 }) }
         if let text = command["unpromotable"] {

@@ -57,8 +57,12 @@ public struct Options: Hashable, Sendable {
     }
 
     public var members = 3
+    /// Set only in a world with untouched settings.
+    public var layout: Layout?
     /// The agents run their readiness probes.
     public var provesReadiness = false
+    /// The readiness probes find an unlogged table with rows.
+    public var hasUnloggedRows = false
     public var lease: Duration = .seconds(5)
     public var maximumLag: UInt64 = 16 << 20
     public var coldStartWait: Duration = .seconds(30)
@@ -288,6 +292,7 @@ extension Options {
         var random = SeededRandom(seed: seed ^ 0x5245_4144_59)
         provesReadiness = faultInterval != nil && random.chance(0.3)
         if provesReadiness { faults[.makeUnready] = Int.random(in: 4...16, using: &random) }
+        hasUnloggedRows = provesReadiness && random.chance(0.3)
     }
 
     private mutating func drawShortages(seed: UInt64) {

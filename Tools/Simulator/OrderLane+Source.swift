@@ -38,6 +38,19 @@ extension OrderLane {
         return view
     }
 
+    /// Connects to each primary that can be reached under the plan's notice.
+    ///
+    /// - Returns: how long the survey takes before it asks the hosts again.
+    func giveNotice(_ plan: SourceProbeRequest) -> Duration {
+        guard let name = plan.notice else { return .zero }
+        var (view, time) = (SourceClusterStatus(), Duration.zero)
+        for upstream in plan.hosts where ask(upstream, &view)?.isPrimary == true {
+            time = SourceProbeRequest.noticeTime
+            world.machine(at: upstream.address)?.postgres.server?.notice = (name, world.now + time)
+        }
+        return view.blindness == nil ? time : .seconds(3)
+    }
+
     /// - Returns: nil when the upstream does not answer.
     func compare(_ plan: WALComparisonPlan) -> WALComparison? {
         guard let host = world.machine(at: plan.upstream.address),

@@ -94,7 +94,9 @@ final class OrderLane {
         case .clients(let step): after(time(1, upTo: longest(step).milliseconds)) { done(.done) }
         case .fetchSlots, .makeRoom: after(.milliseconds(2)) { done(.done) }
         case .surveySource(let plan):
-            after(time(5, upTo: 50)) { [self] in finish(job, .done, source: survey(plan)) }
+            after(time(5, upTo: 50) + giveNotice(plan)) { [self] in
+                finish(job, .done, source: survey(plan))
+            }
         case .compareWAL(let plan):
             after(time(5, upTo: 50)) { [self] in
                 let found = failing ? nil : compare(plan)

@@ -90,7 +90,7 @@ extension PostgresModel {
             number: number, source: source.index, sourceLife: source.postgres.postmaster.life,
             name: upstream.applicationName, lastHeard: world.now)
         source.postgres.server?.senders[machine.index] = Sender(
-            name: upstream.applicationName, receiver: number, sent: end, flushed: end,
+            name: upstream.applicationName, slot: upstream.slot, receiver: number, sent: end, flushed: end,
             rule: serving.rule, isStreaming: end >= theirs.log.end)
         world.note(machine, "streams from \(source.id) as \(upstream.applicationName)")
         world.observe(.streamBegan(machine, from: source))

@@ -58,6 +58,8 @@ final class PostgresModel {
         var hasGap = false
         /// The start of the later timeline that it has chosen to follow.
         var aim: Log?
+        /// The session by which a promoted standby cluster tells of its promotion.
+        var notice: (name: String, until: WorldTime)?
     }
 
     /// The standby's end of a stream.
@@ -72,6 +74,7 @@ final class PostgresModel {
     /// The server's end of a stream.
     struct Sender {
         let name: String
+        let slot: String
         let receiver: Int
         var sent: LSN
         var flushed: LSN
@@ -433,7 +436,12 @@ final class PostgresModel {
                 return StandbyProgress(
                     name: sender.name, state: sender.isStreaming ? "streaming" : "catchup",
                     flushed: sender.flushed, replayed: replayed ?? sender.flushed,
-                    lagSeconds: nil)
+                    lagSeconds: nil, slot: sender.slot)
+            }
+            if let notice = server.notice, world.now < notice.until {
+                report.standbys.append(
+                    StandbyProgress(
+                        name: notice.name, state: "startup", flushed: nil, replayed: nil, lagSeconds: nil))
             }
         }
         return report

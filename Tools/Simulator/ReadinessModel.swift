@@ -32,6 +32,7 @@ struct ReadinessModel {
         last = (plan, machine.unreadiness, machine.now)
         var report = ReadinessReport(takenAt: machine.now)
         report.faults = machine.unreadiness.map(\.fault)
+        if machine.world.options.hasUnloggedRows { report.unloggedLosses = ["it empties carts"] }
         return report
     }
 }

@@ -53,6 +53,7 @@ public struct Simulation: Hashable, Sendable {
             seed: seed, options: options, trace: trace, checkers: checkers + (judge.map { [$0] } ?? []))
         world.stepLimit = steps
         if isDigested { world.digest = StepDigest() }
+        world.arrangeExistingData()
         let faults = Faults(world)
         for machine in world.machines {
             let delay = world.random.duration(upTo: .seconds(3))
@@ -112,13 +113,13 @@ public struct Simulation: Hashable, Sendable {
         awaitSilence(world)
     }
 
-    /// Each alarm ends once the cluster is whole.
+    /// Each alarm ends once the cluster is whole, except `commits-lost`, which `DurabilityChecker` judges.
     private func awaitSilence(_ world: World) {
         func alarm() -> Problem? {
             let nodes = world.machines.compactMap { machine in
                 machine.agent.node.flatMap { $0.isInCluster ? $0.status(at: machine.now) : nil }
             }
-            return nodes.flatMap(\.problemList).first { $0.severity == .alarm }
+            return nodes.flatMap(\.problemList).first { $0.severity == .alarm && !$0.isOf(.commitsLost) }
         }
         // The network may deliver a clone's last message late, and a duplicate of that message later still.
         let lateness = world.neighbours.isEmpty ? 0 : options.weather.lateness.milliseconds / 500

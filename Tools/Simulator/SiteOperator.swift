@@ -143,7 +143,8 @@ final class SiteOperator {
 
     // MARK: judging
 
-    /// I40: two sites that accept writes and can reach each other raise an alarm.
+    /// I40: of two sites that accept writes and can reach each other, one that the other has followed closes.
+    /// If an operator has reopened that site, an alarm is raised instead.
     private func watchForSplitBrain() {
         later(.seconds(1)) { [self] in
             watchForSplitBrain()
@@ -154,6 +155,9 @@ final class SiteOperator {
             let agents = primaries.map(\.agent.nonce)
             if split?.agents != agents { split = (agents, first.now) }
             guard let since = split?.since, first.now - since > Self.alarmLimit else { return }
+            if let source = sites.first(where: { $0.newestCommitted?.document.followers.isEmpty == false }) {
+                return first.fail(judge.name, "\(source.domain) stays open beside its promoted follower")
+            }
             if sites.contains(where: {
                 $0.hasProblem(.splitBrain, naming: other(than: $0).openPrimary?.address ?? "")
             }) {
@@ -205,7 +209,9 @@ final class SiteOperator {
     private func open() {
         let own = sites.filter { $0.newestCommitted?.document.followsSource == false }
         guard let site = (own.isEmpty ? sites : own).randomElement(using: &random) else { return }
-        guard site.newestCommitted?.document.refusesWrites == false else { return promote(site, force: true) }
+        guard let document = site.newestCommitted?.document, !document.refusesWrites,
+            document.successorSite == nil
+        else { return promote(site, force: true) }
         guard site.machines.contains(where: { $0.agent.node?.decision.rule == "unfollowed-source" }) else {
             return
         }

@@ -6,7 +6,7 @@ let usage = """
     usage: matriarch-nemesis [--minutes N] [--seed N] [--nodes N] [--only NAME,…] [--loads NAME,…]
                              [--history FILE] [--archive] [--operator] [--keep-sessions] [--alarms]
            matriarch-nemesis soak [--minutes N]
-           matriarch-nemesis copies|files [--minutes N] [--seed N] [--only NAME,…]
+           matriarch-nemesis copies|files|layouts [--minutes N] [--seed N] [--only NAME,…]
 
     Makes a cluster on this machine, breaks it in ever new ways while clients write, and tells whether
     anything that they were told was untrue. Needs root; touches nothing but its own namespaces and files.
@@ -34,6 +34,9 @@ let usage = """
 
     files lets each operation of the agents on a file fail once, and tells whether all members recover.
     --only     of: \(Drill.files.names.joined(separator: ", "))
+
+    layouts loses the primary of one of the manual's layouts, with untouched settings, and counts the rows.
+    --only     of: \(Drill.layouts.names.joined(separator: ", "))
 
     Exits with 0 when all is well, with 1 when something is wrong.
     """

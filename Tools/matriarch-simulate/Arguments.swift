@@ -49,7 +49,8 @@ struct Arguments: Sendable {
             case "--setup":
                 setup = rest.popFirst().flatMap(Options.Setup.init)
                 guard setup != nil else {
-                    throw SimulateCommand.UsageError(text: "--setup must be cluster, sites or clones")
+                    throw SimulateCommand.UsageError(
+                        text: "--setup must be cluster, sites, clones or untouched")
                 }
             case "--steps": steps = try Arguments.number(flag, rest.popFirst(), from: 1)
             case "--jobs": jobs = try Arguments.number(flag, rest.popFirst(), from: 1)

@@ -380,6 +380,7 @@ TEST = [
     # One round each.
     drill("copies", minutes=0.01, seed=35),
     drill("files", minutes=0.01, seed=0),
+    drill("layouts", minutes=0.01, seed=14),
     replace(
         package,
         name="install",
@@ -661,6 +662,7 @@ def parts(seed: int) -> dict[str, list[Stage]]:
         "proof": [
             drill("copies", minutes=40, seed=seed),
             drill("files", minutes=40, seed=seed),
+            drill("layouts", minutes=12, seed=seed),
             *(on_major(major, conformance) for major in (14, 18)),
         ],
         "fuzz": [Stage("fuzz", "scripts/fuzz 30", share=2, minutes=30)],
@@ -728,6 +730,7 @@ def gate(seed: int) -> list[Stage]:
         nemesis("alarmed nemesis", minutes=5, seed=seed + 4, flags="--alarms"),
         drill("copies", minutes=5, seed=seed),
         drill("files", minutes=5, seed=seed),
+        drill("layouts", minutes=5, seed=seed),
         drawn(conformance, 14, 18),
         drawn(regions, 0, *OTHER_MAJORS),
         *(stages[name] for name in on_default),

@@ -18,14 +18,18 @@ extension CommandTable {
                 interrupts those checks. With --force, the command shows what will be lost and asks for
                 confirmation.
 
-                You can also use this command to undo `matriarch cluster demote`, if the other site has not
-                been promoted.
+                If the source runs Matriarch, it refuses writes as soon as the promoted cluster reaches it.
+                For a test, use --copy, which leaves the source open.
+
+                With --force, you can also undo `matriarch cluster demote` if the other site has not been
+                promoted, or reopen a source whose standby cluster has taken over.
                 """,
             flags: [
                 dryRun,
                 CommandFlag(
                     .force, help: "promote even if commits may be lost, or if the source is still running"
                 ),
+                CommandFlag(.copy, help: "promote for a test, and leave the source open"),
                 unasked,
             ], place: .leader),
         CommandDefinition(

@@ -9,6 +9,7 @@ public enum Flag: String, CaseIterable, Sendable, CustomStringConvertible {
     case archiveTimeout = "archive-timeout"
     case binDirectory = "bin-directory"
     case diffEvery = "diff-every"
+    case copy = "copy"
     case dryRun = "dry-run"
     case fullEvery = "full-every"
     case newCluster = "new-cluster"

@@ -82,7 +82,7 @@ struct SettingDifferences {
     }
 
     private func managed() throws -> [String: String] {
-        var values = try ManagedSettings(instance: instance).predictedValues(
+        var values = ManagedSettings(instance: instance).predictedValues(
             lease: terms.lease, for: settings.place.old, isPrimary: !isStandby, assigned: assigned)
         for name in values.keys where settings.kept.values[name] != nil {
             values[name] = try settings.configured(name)
@@ -134,8 +134,8 @@ struct SettingDifferences {
                 + "settings above")
         if assigned["max_slot_wal_keep_size"] == nil {
             notes.append(
-                "a replication slot that falls behind by more than max_slot_wal_keep_size loses its "
-                    + "WAL. To use another limit, or no limit (-1), set that parameter before you adopt")
+                "a replication slot loses its WAL if that WAL fills the disk. To use another limit, or no "
+                    + "limit (-1), set max_slot_wal_keep_size before you adopt")
         }
         if try now("archive_mode") != "off" {
             notes.append(

@@ -17,6 +17,16 @@ struct DefaultSettings {
     /// takes precedence over postgresql.conf.
     private static let keptKey = "matriarch.kept_slot_limit"
     private static let slotLimitKey = "max_slot_wal_keep_size"
+    /// The name of the custom setting that limits the WAL of a member's unused slot, in bytes. It is in the
+    /// agent's file only while the agent's default for `max_slot_wal_keep_size` is.
+    private static let memberLimitKey = "matriarch.member_slot_limit"
+
+    /// A SQL query for the WAL in bytes that a member's unused slot may retain. It returns no value if the
+    /// operator has set `max_slot_wal_keep_size`, which then applies to all slots alike.
+    static let memberSlotLimit = """
+        select nullif(current_setting('\(memberLimitKey)', true), '') from pg_settings
+        where name = '\(slotLimitKey)' and sourcefile like '%/\(ManagedSettings.fileName)'
+        """
 
     /// A SQL query that returns true if the operator has set or removed one of the defaulted settings since
     /// the agent last wrote its configuration file.
@@ -42,9 +52,9 @@ struct DefaultSettings {
 
     /// Returns all of the agent's defaults as name and value pairs. A primary gets no default for
     /// `wal_receiver_timeout`, because on a primary that setting applies to the users' logical subscriptions.
-    func all(lease: Duration, isPrimary: Bool, isDiskFull: Bool = false) throws -> [(String, String)] {
+    func all(lease: Duration, isPrimary: Bool, slotLimit: UInt64? = nil) -> [(String, String)] {
         [
-            (Self.slotLimitKey, "\(try slotLimitMegabytes(isDiskFull: isDiskFull))MB"),
+            (Self.slotLimitKey, slotLimit.map { "\(min($0 >> 20, UInt64(Int32.max)))MB" } ?? "-1"),
             ("recovery_init_sync_method", "syncfs"),
         ] + (isPrimary ? [] : [("wal_receiver_timeout", Self.timeout(lease: lease))])
     }
@@ -57,11 +67,13 @@ struct DefaultSettings {
         let filed = SettingLine.operatorValues(in: instance.data("postgresql.conf"))
         func shared(_ name: String) -> String? { configuration.settings.first { $0.name == name }?.value }
         let asked = shared("wal_receiver_timeout")?.filter { $0.isLetter || $0.isNumber || $0 == "." }
-        let values = try all(
-            lease: configuration.lease, isPrimary: configuration.isPrimary,
-            isDiskFull: configuration.isReadOnly)
+        let limits = try SlotLimits(measuring: instance, under: configuration)
+        let values = all(
+            lease: configuration.lease, isPrimary: configuration.isPrimary, slotLimit: limits.all)
         let unset = values.filter { (filed[$0.0] == nil || kept[$0.0] != nil) && shared($0.0) == nil }
+        let isLimitOurs = kept.isEmpty && unset.contains { $0.0 == Self.slotLimitKey }
         return unset.map { ($0.0, kept[$0.0] ?? $0.1) } + (kept.isEmpty ? [] : [(Self.keptKey, "on")])
+            + (isLimitOurs ? [(Self.memberLimitKey, "\(limits.members)")] : [])
             + [(Self.streamKey, asked ?? Self.timeout(lease: configuration.lease))]
     }
 
@@ -74,23 +86,5 @@ struct DefaultSettings {
             let values = Files.exists(file) ? try SettingLine.all(in: file).values : [:]
             return values[Self.streamKey] ?? values["wal_sender_timeout"]
         }
-    }
-
-    /// Returns the default for `max_slot_wal_keep_size`, in megabytes. The limit keeps the slot of a standby
-    /// that stays down from filling the disk. It is a quarter of the free space and at least 1 GB, rounded
-    /// down to a power of two so that the value seldom changes.
-    ///
-    /// A nearly full disk may not have 1 GB free. If `isDiskFull` is true, the limit is therefore capped at
-    /// the size of the existing WAL plus half of the free space.
-    private func slotLimitMegabytes(isDiskFull: Bool) throws -> UInt64 {
-        let path =
-            Files.isDirectory(instance.data("pg_wal")) ? instance.data("pg_wal") : instance.dataDirectory
-        let quarter = (try Files.freeBytes(at: path) / 4) >> 20
-        var limit: UInt64 = 1024
-        while limit * 2 <= min(quarter, UInt64(Int32.max)) { limit *= 2 }
-        guard isDiskFull else { return limit }
-        // A checkpoint may remove a WAL file after it was listed. Such a file counts as zero bytes.
-        let present = try Files.list(path).reduce(UInt64(0)) { $0 + (Files.size(of: "\(path)/\($1)") ?? 0) }
-        return min(limit, (present >> 20) + 2 * quarter)
     }
 }

@@ -72,9 +72,9 @@ package struct ManagedSettings {
     /// - Parameter assigned: The settings that the operator has set. The agent applies no default to these.
     package func predictedValues(
         lease: Duration, for data: PostgresInstance, isPrimary: Bool, assigned: [String: String]
-    ) throws -> [String: String] {
+    ) -> [String: String] {
         let terms = ReloadableSettingInputs(syncStandbys: "")
-        let defaults = try DefaultSettings(instance: data).all(lease: lease, isPrimary: isPrimary)
+        let defaults = DefaultSettings(instance: data).all(lease: lease, isPrimary: isPrimary)
         let all =
             Self.fixed.map { ($0.key, $0.value(instance)) }
             + Self.reloadable.map { ($0.key, $0.value(terms)) }

@@ -86,6 +86,8 @@ public struct PostgresInstance: Hashable, Sendable {
     /// The directory that holds existing data from which the cluster will be bootstrapped (*adopted* data).
     /// Until the bootstrap, that data contains the file `adoptedMarker`.
     package var adoptedDirectory: String { dataDirectory + ".adopted" }
+    /// The directory into which `matriarch restore --new-cluster` writes. It remains after a failure.
+    package var restoredDirectory: String { dataDirectory + ".restored" }
     package var adoptedMarker: String { data("matriarch.adopted") }
     /// The contents of the file `adoptedMarker` if the adopted data comes from a standby. If the data comes
     /// from a primary, the file is empty.

@@ -256,13 +256,15 @@ final class StatusQuery {
 
     private func standbys(_ session: Connection, _ deadline: Deadline) throws -> [StandbyProgress] {
         let question = """
-            select application_name, state, flush_lsn, replay_lsn, extract(epoch from replay_lag)
-            from pg_stat_replication order by application_name
+            select application_name, state, flush_lsn, replay_lsn, extract(epoch from replay_lag), slot_name
+            from pg_stat_replication left join pg_replication_slots on active_pid = pid
+            order by application_name
             """
         return try session.query(repeated: question, until: deadline).cells.map { cell in
             StandbyProgress(
                 name: cell[0] ?? "", state: cell[1] ?? "", flushed: cell[2].flatMap { LSN($0) },
-                replayed: cell[3].flatMap { LSN($0) }, lagSeconds: cell[4].flatMap { Double($0) })
+                replayed: cell[3].flatMap { LSN($0) }, lagSeconds: cell[4].flatMap { Double($0) },
+                slot: cell[5])
         }
     }
 

@@ -40,7 +40,8 @@ public enum Command: Hashable, Codable, Sendable {
     /// Begin, finish or roll back a major upgrade of Postgres.
     case upgrade(request: UpgradeRequest)
     /// Promote a standby cluster, so that it stops replicating from its source and gets a primary of its own.
-    case promoteCluster(dryRun: Bool, force: Bool)
+    /// If `asCopy` is true, the promotion is for a test, and the source stays open.
+    case promoteCluster(dryRun: Bool, force: Bool, asCopy: Bool? = nil)
     /// Turn this cluster into a standby cluster: stop accepting writes, and replicate from `source` once that
     /// site has been promoted.
     case demoteCluster(source: SourceConnectionSettings, dryRun: Bool)

@@ -244,6 +244,8 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     public var isReadOnly = false
     /// Whether this member keeps as little WAL as possible, because its disk is filling up.
     public var savesSpace = false
+    /// The setting `disk_read_only_at`; nil if it is off.
+    public var diskLimit: Int?
     /// The value of `recovery_min_apply_delay`. If it is nil, the agent leaves that setting to the operator.
     public var replayDelay: Duration?
     /// The points at which the cluster's history branched off each former timeline, for a delayed standby.

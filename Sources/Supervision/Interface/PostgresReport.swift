@@ -211,9 +211,13 @@ public struct StandbyProgress: Hashable, Codable, Sendable {
     public var flushed: LSN?
     public var replayed: LSN?
     public var lagSeconds: Double?
+    /// The replication slot that the connection uses; nil if it uses none.
+    public var slot: String?
 
-    public init(name: String, state: String, flushed: LSN?, replayed: LSN?, lagSeconds: Double?) {
-        self.name = name
+    public init(
+        name: String, state: String, flushed: LSN?, replayed: LSN?, lagSeconds: Double?, slot: String? = nil
+    ) {
+        (self.name, self.slot) = (name, slot)
         self.state = state
         self.flushed = flushed
         self.replayed = replayed

@@ -131,6 +131,9 @@ public struct ReadinessReport: Sendable {
     /// and the file name.
     public var damagedFiles: [String] = []
     public var remainingWork: [RemainingWork] = []
+    /// The warnings about the unlogged tables that a switchover would empty. They are looked for only on a
+    /// primary that has a fault.
+    public var unloggedLosses: [String] = []
 
     /// The time between two runs of the readiness probe while nothing changes.
     public static let interval = Duration.seconds(45)

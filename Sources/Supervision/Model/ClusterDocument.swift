@@ -68,6 +68,9 @@ public struct ClusterDocument: RegisterDocument {
         var sourceSince: Term?
         var sourceReplacements: Int?
         var partner: SourceConnectionSettings?
+        var isCopy: Bool?
+        var followers: [String]?
+        var successorSite: String?
         /// See `ClusterDocument.keepsOperatorPassword`. It is nil unless the cluster has been a standby
         /// cluster.
         var keepsOperatorPassword: Bool?
@@ -323,6 +326,21 @@ public struct ClusterDocument: RegisterDocument {
     var partner: SourceConnectionSettings? {
         get { cell[0].partner }
         set { cell[0].partner = newValue }
+    }
+    /// Whether this cluster was promoted for a test, so that its former source rightly accepts writes too.
+    var isCopy: Bool {
+        get { cell[0].isCopy ?? false }
+        set { cell[0].isCopy = newValue ? true : nil }
+    }
+    /// The sorted slot names of the standby clusters that replicate from this cluster.
+    public internal(set) var followers: [String] {
+        get { cell[0].followers ?? [] }
+        set { cell[0].followers = newValue.isEmpty ? nil : newValue }
+    }
+    /// The entry of `followers` that has been promoted. While it is set, no primary may accept writes.
+    public internal(set) var successorSite: String? {
+        get { cell[0].successorSite }
+        set { cell[0].successorSite = newValue }
     }
     /// Whether the operator's role keeps the password that it had in the cluster from which this cluster was
     /// cloned as a standby cluster. A password rotation ends this.

@@ -46,6 +46,8 @@ final class DocumentCache: Sendable {
     /// source to be promoted.
     let isDemoting: Bool
     let hasPartner: Bool
+    let followers: [String]
+    let successorSite: String?
     /// The latest Raft term whose freeze has ended. In a freeze, a failover stops the standbys from receiving
     /// WAL. A standby that was frozen in this term or an earlier one may stream again.
     let thawedTerm: Term
@@ -67,6 +69,7 @@ final class DocumentCache: Sendable {
         followsSource = document?.followsSource ?? false
         isDemoting = document?.demotion != nil
         hasPartner = document?.partner != nil
+        (followers, successorSite) = (document?.followers ?? [], document?.successorSite)
         thawedTerm = max(document?.primary?.epoch ?? 0, max(document?.sourceSince ?? 0, 1) - 1)
         // In a standby cluster, the document's `primary` names the leader that streams from the source.
         // Epoch 0 means that this leader has never run as a primary.
@@ -140,7 +143,7 @@ extension ClusterDocument {
         configuration.formerSourceRole = isPrimary ? formerSourceRole : nil
         configuration.secondBackup = backups(.second)?.policy
         configuration.isTuned = isTuned
-        configuration.isReadOnly = fullDisk != nil
+        (configuration.isReadOnly, configuration.diskLimit) = (fullDisk != nil, diskReadOnlyAt)
         configuration.clusterID = clusterID
         configuration.security = security
         configuration.isQuorum = isPrimary && (durability.isQuorum || durability.isJoint)

@@ -138,6 +138,7 @@ extension ClusterDocument {
         var next = fulfillingOverride()
         (next.source, next.demotion) = (demotion.map { StandbySource(login: $0) }, nil)
         next.sourceSince = term
+        (next.followers, next.successorSite, next.isCopy) = ([], nil, false)
         next.adoptHistory(of: server, by: leader)
         (next.durability.current, next.durability.next) = (SyncQuorum.SyncSet([]), nil)
         (next.switchover, next.fullDisk, next.relays, next.cascades) = (nil, nil, [], [])

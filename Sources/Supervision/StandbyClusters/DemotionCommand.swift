@@ -293,7 +293,7 @@ extension Node {
                 .plain("the demotion is undone, and this cluster will accept writes again")
             ]
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
-        var next = document
+        var next = document.forgettingSuccessor()
         (next.partner, next.demotion, next.formerSource) = (document.demotion, nil, hostsToExempt())
         next.maximumTimeline += settings.timelineGap
         record(.clusterPromoted, .warning, "the demotion was undone at an operator's request")

@@ -1,12 +1,13 @@
 import Consensus
 
-// This file detects a split brain between two sites. After a standby cluster is promoted, it keeps checking
-// whether its partner, the site that it followed before, accepts writes too (protocol: Standby clusters).
+// After a standby cluster is promoted, it keeps looking for a primary at its partner, the site that it
+// followed before. It tells such a primary of the promotion, and raises an alarm if that primary goes on
+// (protocol: Standby clusters).
 
 extension Rule {
     static let askPartner = Rule(
         name: "ask-partner",
-        why: "The agent checks the other site regularly, to detect a split brain in which both sites "
+        why: "The agent regularly looks for a primary at the other site, so that both sites do not "
             + "accept writes.",
         applies: { $0.isPartnerDue },
         action: { node in
@@ -17,32 +18,24 @@ extension Rule {
                 hosts += new.filter { !hosts.contains($0) }
             }
             var survey = SourceProbeRequest(hosts: hosts, systemIdentifier: document.systemIdentifier)
-            (survey.purpose, survey.own) = (.partner, node.isOpen ? node.postgres.report?.position : nil)
-            survey.isOwnWriting = node.isOpen
+            (survey.purpose, survey.own, survey.isOwnWriting) = (
+                .partner, node.postgres.report?.position, true
+            )
+            survey.notice = StandbySource.promotionNotice(ofSlot: document.sourceSlot)
             return .order(.surveySource(survey))
         })
-
-    static let awaitPartner = Rule(
-        name: "await-partner",
-        why: "The site in standby_source may have been promoted while this cluster was down.",
-        applies: { node in
-            node.isLeader && node.partner.askedAt == nil && node.checksForSuccessor
-                && node.now - node.startedAt < PartnerSiteMonitor.longestWait
-                && !Rule.killUnarmed.applies(node)
-        },
-        action: { _ in .wait("asking the hosts in standby_source whether they accept writes") })
 }
 
 /// The results of this agent's periodic probes of the partner site, which is the site that the cluster
 /// followed before its promotion.
 struct PartnerSiteMonitor: Sendable {
+    /// The pause between two probes while the partner site follows this cluster, or rejects its login.
     static let interval = Duration.seconds(10)
-    /// The maximum time after the agent's start for which the leader delays the primary, while it waits for
-    /// the first probe of the partner site.
-    static let longestWait = Duration.seconds(5)
+    /// The pause otherwise. It is short, because a returning partner waits only briefly for the notice.
+    static let shortInterval = Duration.seconds(1)
     /// The time without an answer after which the partner site is considered gone. The cluster then forgets
     /// the site's connection settings, and stops sending the password to its hosts.
-    static let longestSilence = Duration.seconds(7 * 86_400)
+    static let longestSilence = Duration.seconds(90 * 86_400)
 
     /// The time when the last probe of the partner site ended; nil until the first probe has ended.
     private(set) var askedAt: Instant?
@@ -54,9 +47,8 @@ struct PartnerSiteMonitor: Sendable {
     /// The host of the partner site's primary, and the time when that primary was last seen. Nil if no
     /// primary is known to run at that site.
     private(set) var writer: (host: SourceConnectionSettings.Host, at: Instant)?
-    /// The host of a primary at the partner site that was promoted from one of this cluster's own timelines,
-    /// and so has taken over from this cluster. Nil if none was found.
-    var successor: SourceConnectionSettings.Host?
+    /// Whether the last probe showed that no primary is about to open at the partner site.
+    var isCalm = false
 
     /// Records the result of a probe of the partner site.
     ///
@@ -72,23 +64,12 @@ struct PartnerSiteMonitor: Sendable {
 }
 
 extension Node {
-    /// Whether this member must check if the site in `standby_source` took over while this cluster was down.
-    /// That is the case while the cluster is not a standby cluster, and the agent has seen no primary accept
-    /// writes since it started.
-    ///
-    /// The check is needed because a `standby_source` that is left over from before a promotion does not
-    /// block writes by itself.
-    var checksForSuccessor: Bool {
-        settings.source != nil && peers.openBeacon == nil && !postgres.wasPrimary && fence.armedEpoch == nil
-            && !view.isWitness && document.map { $0.source == nil && $0.demotion == nil } == true
-            && document?.systemIdentifier != nil
-    }
-
     fileprivate var isPartnerDue: Bool {
-        guard settings.source != nil || view.hasPartner, jobs[.partner] == nil,
-            partner.askedAt.map({ now - $0 >= PartnerSiteMonitor.interval }) ?? true
+        guard settings.source != nil || view.hasPartner, jobs[.partner] == nil, isOpen,
+            document?.isCopy == false
         else { return false }
-        return isOpen || checksForSuccessor && !namesUnfollowedSource
+        let pause = partner.isCalm ? PartnerSiteMonitor.interval : PartnerSiteMonitor.shortInterval
+        return partner.askedAt.map { now - $0 >= pause } ?? true
     }
 
     var isPartnerGone: Bool {
@@ -110,11 +91,8 @@ extension Node {
                     + "check detects a split brain between two sites, and will be repeated")
         }
         partner.asked(finding: server, isSure: outcome.result == .done && found.doubts.isEmpty, at: now)
-        guard let server, server.isPrimary, checksForSuccessor else { return }
-        let promotions = document.activeLineages.filter { $0.epoch > 0 }
-        if server.forks.contains(where: { fork in promotions.contains { $0.timeline == fork.parent } }) {
-            partner.successor = server.host
-        }
+        let follows = server.map { !$0.isPrimary && $0.position.timeline == plan.own?.timeline } == true
+        partner.isCalm = follows || found.isRejected || found.isOwnPrimary(askedBy: plan)
     }
 
     var splitBrain: Problem? {

@@ -9,12 +9,15 @@ extension Node {
     /// followed the source to timelines that the leader has never seen, and their IDs must not be used again.
     private static let unseenTimelines: Timeline = 10
 
-    mutating func handlePromoteClusterCommand(dryRun: Bool, force: Bool, _ document: ClusterDocument)
-        -> CommandAnswer
-    {
-        if document.demotion != nil {
+    /// - Parameter asCopy: Whether the promotion is for a test. The source then keeps its writes, so nothing
+    ///   is lost, and it is not told of the promotion.
+    mutating func handlePromoteClusterCommand(
+        dryRun: Bool, force: Bool, asCopy: Bool, _ document: ClusterDocument
+    ) -> CommandAnswer {
+        if document.demotion != nil, !asCopy {
             return handleUndoDemotionCommand(dryRun: dryRun, force: force, document)
         }
+        if isSuperseded, !asCopy { return handleReopenCommand(dryRun: dryRun, force: force, document) }
         guard let source = document.source else { return .refused("this cluster is not a standby cluster") }
         guard source.end == nil else {
             return CommandAnswer(verdict: .accepted, lines: ["the promotion has begun"])
@@ -38,7 +41,7 @@ extension Node {
                 "this cluster can't be promoted: the WAL of its leader \(me) differs from the source's, or "
                     + "is not yet known to match. Check \(me) in `matriarch status` before you try again")
         }
-        let losses = losses(ofLeavingAt: end, look)
+        let losses = asCopy ? [look.mismatch].compactMap(\.self) : losses(ofLeavingAt: end, look)
         if !force, !losses.isEmpty, isCatchingUp(by: look) {
             return .tryAgain("a standby of the source cluster has WAL that this cluster has not received yet")
         }
@@ -46,31 +49,52 @@ extension Node {
             look.shutdownTime.map { ["the received WAL ends with the source cluster's shutdown at \($0)"] }
             ?? []
         guard force || losses.isEmpty else { return .refused(Node.refusalToPromote(losing: losses, look)) }
-        let steps = Node.promotionSteps(leavingAt: end, document)
+        let steps = Node.promotionSteps(leavingAt: end, asCopy: asCopy, document)
         let lines = losses.map(CommandOutputLine.warning) + (shutdown + steps).map(CommandOutputLine.plain)
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
-        var next = document
-        next.source?.end = end
-        (next.formerSource, next.formerSourceRole) = (hostsToExempt(), source.login.role)
-        next.partner = source.login
-        next.maximumTimeline += max(settings.timelineGap, losses.isEmpty ? 0 : Node.unseenTimelines)
-        next.durability.current = SyncQuorum.SyncSet([me])
-        if document.durability.mode == .automatic, mayBeginInQuorum(document) {
-            next.durability.mode = .quorum
-        }
+        var next = leaving(source, at: end, isProven: losses.isEmpty && !asCopy, document)
+        if asCopy { next = next.asCopy() }
+        if !asCopy, !losses.isEmpty { reportCommitsLeft(atSourceAfter: end) }
         let news =
-            "this cluster is being promoted at an operator's request: it stops following the "
-            + "source cluster at WAL position \(end)"
+            "this cluster is being promoted \(asCopy ? "as a copy " : "")at an operator's request: it stops "
+            + "following the source cluster at WAL position \(end)"
         let told = [news] + shutdown + losses
         record(.clusterPromoted, losses.isEmpty ? .notice : .warning, told.joined(separator: "; "))
         stepRaft(.propose(next))
         return CommandAnswer(verdict: .accepted, content: lines)
     }
 
-    private static func promotionSteps(leavingAt end: WALPosition, _ document: ClusterDocument) -> [String] {
-        [
+    /// Returns the document that ends the replication from `source` at the position `end`.
+    ///
+    /// - Parameter isProven: Whether the source is known to have written nothing after `end`.
+    private func leaving(
+        _ source: StandbySource, at end: WALPosition, isProven: Bool, _ document: ClusterDocument
+    ) -> ClusterDocument {
+        var next = document
+        next.source?.end = end
+        (next.formerSource, next.formerSourceRole) = (hostsToExempt(), source.login.role)
+        next.partner = source.login
+        next.maximumTimeline += max(settings.timelineGap, isProven ? 0 : Node.unseenTimelines)
+        next.durability.current = SyncQuorum.SyncSet([me])
+        if document.durability.mode == .automatic, mayBeginInQuorum(document) {
+            next.durability.mode = .quorum
+        }
+        return next
+    }
+
+    private static func promotionSteps(leavingAt end: WALPosition, asCopy: Bool, _ document: ClusterDocument)
+        -> [String]
+    {
+        let copy =
+            "the source cluster stays open, and this copy receives none of its further writes"
+            + (document.backup == nil
+                ? ""
+                : ". Backups are turned off here, since the source may use the same "
+                    + "repository")
+        return [
             "this cluster stops following the source cluster at WAL position \(end). A member "
                 + "that has all WAL up to that position becomes the primary",
+            asCopy ? copy : "a source that runs Matriarch refuses writes once this cluster has reached it",
             "if the source cluster runs again and has not been demoted, drop the replication slot "
                 + "\(document.sourceSlot) there. Otherwise that slot will retain WAL",
         ]
@@ -88,7 +112,7 @@ extension Node {
     /// Returns advice on what the operator can do so that the promotion loses no commits.
     private static func remedyForLoss(_ look: SourceClusterStatus) -> String {
         look.server?.isPrimary == true
-            ? "Demote the source cluster, or shut it down cleanly"
+            ? "Demote the source cluster, or shut it down cleanly. For a test beside the source, use --copy"
             : "This cluster must see the source shut down cleanly. Do these steps in order: (1) "
                 + "keep the applications away from the source cluster, and start it if it is stopped, "
                 + "so that it can send its remaining WAL; (2) wait until `matriarch status --check` "
@@ -170,6 +194,14 @@ extension Command {
 }
 
 extension ClusterDocument {
+    /// Returns this document for a copy, which leaves its source and the source's backups alone.
+    fileprivate func asCopy() -> ClusterDocument {
+        var next = self
+        (next.isCopy, next.partner) = (true, nil)
+        (next.backup, next.backupRecord, next.backupVerification, next.secondBackups) = (nil, nil, nil, nil)
+        return next
+    }
+
     /// Returns the reason not to promote a member whose WAL ends at `lsn`, if that is less WAL than the
     /// cluster had when it stopped following its source. Otherwise returns nil.
     func lackOfSourceWAL(at lsn: LSN) -> String? {

@@ -106,8 +106,7 @@ public struct SourceProbeRequest: Hashable, Codable, Sendable {
         case following
         /// The cluster is about to be demoted, or was demoted and does not follow the other site yet.
         case demotion
-        /// A promoted cluster checks only whether its former source (the partner site) has a primary, in
-        /// order to detect a split brain.
+        /// A promoted cluster looks only for a primary at its former source (the partner site).
         case partner
     }
 
@@ -124,6 +123,12 @@ public struct SourceProbeRequest: Hashable, Codable, Sendable {
     public var own: WALPosition?
     /// Whether the local Postgres is running as the primary, in which case its WAL continues past `own`.
     var isOwnWriting = false
+    /// The `application_name` that tells a primary among the hosts that this cluster was promoted. The probe
+    /// stays connected under that name for `noticeTime`.
+    public var notice: String?
+
+    /// Twice the interval at which an agent polls its Postgres.
+    public static let noticeTime = Duration.seconds(2)
 }
 
 /// The result of one probe of the source's hosts (see `SourceProbeRequest`).
@@ -182,6 +187,8 @@ public struct SourceClusterStatus: Hashable, Codable, Sendable {
     /// The first entry of `doubts` whose cause is not just a server that is starting or stopping; nil if
     /// there is none. Such an entry means that the source may have accepted writes unnoticed.
     public var blindness: String?
+    /// Whether every host of the partner site has rejected the login.
+    public var isRejected = false
     /// The reason why this member can't clone `server` or stream from it; nil if no obstacle was found.
     public var failure: String?
     /// A description of how this machine's C library differs from the source's; nil if no difference was

@@ -16,7 +16,7 @@ extension Rule {
         applies: { node in
             // If the setting is only on another member, it does not stop a primary that is already running.
             // One wrong file on a standby must not interrupt writes.
-            node.isLeader && (node.fence.armedEpoch == nil || node.namesUnfollowedSource)
+            node.isLeader && (node.fence.armedEpoch == nil || node.yieldsToOtherSite)
                 && node.sourceRefusal != nil && !Rule.killUnarmed.applies(node)
         },
         action: { .wait($0.sourceRefusal) })
@@ -83,7 +83,7 @@ extension Node {
             document.partner = nil
             return (
                 document,
-                "the other site (\(hosts)) has not answered for a week. Unless standby_source names "
+                "the other site (\(hosts)) has not answered for 90 days. Unless standby_source names "
                     + "that site, this cluster no longer checks it for a split brain"
             )
         }
@@ -109,26 +109,22 @@ extension Node {
         )
     }
 
-    /// Whether this member's own `standby_source` must block writes, because it names a site that the cluster
-    /// should follow but does not.
-    var namesUnfollowedSource: Bool {
-        guard let hosts = settings.source?.hosts, !view.isWitness else { return false }
-        return document?.isUnfollowed(hosts) == true || partner.successor != nil && checksForSuccessor
+    /// Whether this member must not run a primary, because a standby cluster has taken over, or because the
+    /// member's own `standby_source` names a site that the cluster does not follow.
+    var yieldsToOtherSite: Bool {
+        guard !view.isWitness else { return false }
+        return isSuperseded || settings.source.map { document?.isUnfollowed($0.hosts) == true } == true
     }
 
-    /// The reason why no member may become the primary. Nil unless this member, or a reachable one, has a
-    /// `standby_source` that names a site that the cluster does not follow.
+    /// The reason why no member may become the primary. Nil unless a standby cluster has taken over, or this
+    /// member or a reachable one has a `standby_source` that names a site that the cluster does not follow.
     var sourceRefusal: String? {
+        if let successorRefusal { return successorRefusal }
         let other = peers.reports.first { heard in
             guard let hosts = heard.report.sourceHosts, heard.member != me else { return false }
             return isReachable(heard.member) && document?.isUnfollowed(hosts) == true
         }
-        guard let member = namesUnfollowedSource ? me : other?.member else { return nil }
-        if member == me, let successor = partner.successor {
-            return "this former primary site refuses writes, to prevent a split brain. The other site "
-                + "(\(successor) in standby_source) was promoted and accepts writes. To follow that "
-                + "site, run `matriarch cluster demote`"
-        }
+        guard let member = yieldsToOtherSite ? me : other?.member else { return nil }
         return "standby_source is set on \(member), but this is not a standby cluster. To prevent a "
             + "split brain, this cluster refuses writes"
     }

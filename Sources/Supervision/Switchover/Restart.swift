@@ -12,7 +12,7 @@ extension Rule {
         action: { _ in .order(.checkpoint()) })
 
     static let restartPostgres = Rule(
-        name: "restart-postgres", why: "An operator asked for a restart of Postgres.",
+        name: "restart-postgres", why: "An operator or a readiness check asked for a restart of Postgres.",
         applies: {
             $0.requests.restart?.phase == .readyToStop && $0.refusalToRestart == nil && $0.isReadyForStop
         },
@@ -84,6 +84,7 @@ extension Node {
         switch asker {
         case .request(let request): answer(request, verdict)
         case .forwarded(let id, let channel): send(.commandAnswer(id: id, verdict), to: .channel(channel))
+        case .agent: if let why = verdict.reason { record(.failed, .warning, why) }
         }
     }
 }

@@ -19,6 +19,8 @@ public struct ScheduledCommand: Hashable, Codable, Sendable {
     public var member: MemberID?
     /// The region to which a switchover moves the primary; nil if no region was requested.
     public var region: String?
+    /// Whether the operator has agreed that the switchover empties unlogged tables. Nil means false.
+    public var acceptsLoss: Bool?
 
     public init(_ kind: Kind, at: Int64, member: MemberID?, region: String? = nil) {
         (self.kind, self.at, self.member, self.region) = (kind, at, member, region)

@@ -61,6 +61,9 @@ extension Rule {
 extension Node {
     var isStopping: Bool { requests.stoppingSince != nil || view.isReleased }
 
+    /// Whether this member is the primary, and a stop of its agent may begin with a switchover.
+    public var handsOverAtStop: Bool { isOpen && !isPaused && document?.hasData(besides: me) == true }
+
     mutating func beginShutdown() -> CommandAnswer {
         let isRepeated = isStopping
         requests.shutdownAsked(at: now)

@@ -60,14 +60,12 @@ struct RepositoryArguments {
         }
         change.secrets = try keys(readsEnvironment: isS3 && !extras.contains { $0.name.hasPrefix(Name.key) })
         if let lines = try lines(of: .passphraseFile) {
-            guard lines.count == 1 else {
-                throw bad(.passphraseFile, "the passphrase must be the only line in the file")
-            }
-            if let why = Self.refusal(toSecret: lines[0]) {
-                throw bad(.passphraseFile, "the passphrase \(why)")
+            let passphrase: String
+            do { passphrase = try PasswordValidator.read(Array(lines.joined(separator: "\n").utf8)) } catch {
+                throw bad(.passphraseFile, "the passphrase \(error)")
             }
             change.options.append(Option(Name.cipher, "aes-256-cbc"))
-            change.secrets.append(Option(Name.passphrase, lines[0]))
+            change.secrets.append(Option(Name.passphrase, passphrase))
         }
         return change
     }

@@ -40,7 +40,26 @@ struct RestoreCommand: Subcommand {
         do {
             try restore(try RestoreRequest(invocation))
             return .done
-        } catch { return fail((error as? Problem)?.code ?? .refused, "\(error)") }
+        } catch { return fail((error as? Problem)?.code ?? .refused, "\(error)" + barEmptyCluster()) }
+    }
+
+    /// Leaves the destination directory of a failed `--new-cluster` in place, even if it is empty. matriarchd
+    /// then does not create an empty cluster on this node.
+    ///
+    /// - Returns: A line to append to the error; empty if this node could not create a cluster anyway.
+    private func barEmptyCluster() -> String {
+        guard invocation.has(.newCluster), !invocation.has(.dryRun), configuration.nodeKind == .data,
+            case .success = Result(catching: checkNodeIsEmpty)
+        else { return "" }
+        let destination = RestoreDestination(instance.restoredDirectory)
+        do {
+            let user = try RestoreProcess.owner(configuration)
+            try destination.make(for: (user.uid, user.gid))
+            return "\nmatriarchd will not start here until a restore has succeeded, or \(destination.path) "
+                + "is removed"
+        } catch {
+            return "\ndo not start matriarchd here, because it would create an empty cluster (\(error))"
+        }
     }
 
     private var instance: PostgresInstance { PostgresInstance(configuration) }
@@ -54,7 +73,7 @@ struct RestoreCommand: Subcommand {
                 "restoring to \(time)" + (request.assumedZone.map { "; time zone assumed: \($0)" } ?? ""))
         }
         let destination = RestoreDestination(
-            request.copy?.directory ?? configuration.dataDirectory + ".restored")
+            request.copy?.directory ?? instance.restoredDirectory)
         try check(request, destination)
         let own = request.repository == nil ? try askAgent() : nil
         let process = try RestoreProcess(configuration)

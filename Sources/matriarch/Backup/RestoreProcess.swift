@@ -32,18 +32,21 @@ struct RestoreProcess {
     let user: ServiceUser
     private let wasRoot = geteuid() == 0
 
-    /// Chooses the user who will own the restored files. If the process runs as root, it switches to the user
-    /// who owns the node's data, but can switch back in `asOperator`.
+    /// If the process runs as root, it switches to the user who will own the restored files, but can switch
+    /// back in `asOperator`.
     init(_ configuration: Configuration) throws {
-        guard wasRoot else {
-            user = ServiceUser((geteuid(), getegid()))
-            return
-        }
+        user = try Self.owner(configuration)
+        if wasRoot { try user.become(mayReturn: true) }
+    }
+
+    /// Returns the user who will own the restored files: the process' own user or, for root, the user who
+    /// owns the node's data.
+    static func owner(_ configuration: Configuration) throws -> ServiceUser {
+        guard geteuid() == 0 else { return ServiceUser((geteuid(), getegid())) }
         guard let owner = ServiceUser(uid: AgentUser(of: configuration).uid), owner.uid != 0 else {
             throw BackupError("Postgres can't run as root: run this command as the user that runs matriarchd")
         }
-        user = owner
-        try user.become(mayReturn: true)
+        return owner
     }
 
     /// Runs `work` with the permissions of the user who started the command, who may be root.

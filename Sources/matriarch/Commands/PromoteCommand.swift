@@ -12,7 +12,7 @@ struct PromoteCommand: Subcommand {
     let conversation: AgentClient
 
     func run() -> ExitCode {
-        let arguments = invocation.arguments.filter { [Flag.dryRun, .force].contains($0.key) }
+        let arguments = invocation.arguments.filter { [Flag.dryRun, .force, .copy].contains($0.key) }
         if invocation.has(.force), !invocation.has(.dryRun), !invocation.has(.yes) {
             let (code, plan) = ask(arguments.merging([.dryRun: "true"]) { $1 })
             guard let plan = plan?.answer else { return code }

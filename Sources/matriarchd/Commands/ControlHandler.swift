@@ -102,8 +102,7 @@ final class ControlHandler: ControlServerDelegate {
         case .upgradeFinish: call.submit(.upgrade(request: .finish(dryRun: arguments[.dryRun] != nil)))
         case .upgradeCancel: call.submit(.upgrade(request: .cancel))
         case .upgradeRollback: helpers.rollback.handle(call)
-        case .clusterPromote:
-            call.submit(.promoteCluster(dryRun: arguments[.dryRun] != nil, force: arguments[.force] != nil))
+        case .clusterPromote: promote(call)
         case .clusterDemote: demote(call)
         case .release: release(call)
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
@@ -119,6 +118,12 @@ final class ControlHandler: ControlServerDelegate {
         switching.remove(id)
     }
 
+    private func promote(_ call: ControlCall) {
+        let has = { (flag: Flag) in call.arguments[flag] != nil }
+        call.submit(
+            .promoteCluster(dryRun: has(.dryRun), force: has(.force), asCopy: has(.copy) ? true : nil))
+    }
+
     private func demote(_ call: ControlCall) {
         guard let text = call.arguments[.source] else {
             return call.fail(
@@ -128,7 +133,15 @@ final class ControlHandler: ControlServerDelegate {
             let address = try StandbySourceConninfo.read(text)
             let login = SourceConnectionSettings(
                 address, password: call.arguments[.password] ?? address.password?.text ?? "")
-            call.submit(.demoteCluster(source: login, dryRun: call.arguments[.dryRun] != nil))
+            let isPlan = call.arguments[.dryRun] != nil
+            call.request(.demoteCluster(source: login, dryRun: isPlan)) { [helpers] answer in
+                guard isPlan, answer.verdict == .accepted else { return call.conclude(answer) }
+                helpers.inquiries.unloggedLosses { losses in
+                    var answer = answer
+                    answer.content.insert(contentsOf: losses.map(CommandOutputLine.warning), at: 0)
+                    call.conclude(answer)
+                }
+            }
         } catch { call.fail(.usage, "--source \(error)") }
     }
 
@@ -350,6 +363,7 @@ final class ControlHandler: ControlServerDelegate {
                     call.conclude(answer)
                 }
             }
+            wish.losses = call.arguments[.dryRun] == nil ? warnings.filter(UnloggedTableWarning.matches) : []
             wish.mayWait = call.arguments[.dryRun] == nil && call.arguments[.noWait] == nil
             wish.progress = { call.tell("INFO: " + $0) }
             wish.isWanted = { [self] in switching.contains(call.id) }

@@ -38,15 +38,25 @@ final class PostgresQueryService: PeerService {
 
     /// Asks the primary which work a switchover would cut and which unlogged relations it would empty, and
     /// passes the resulting warnings to `done`.
-    func switchoverWarnings(_ done: @escaping ([String]) -> Void) {
+    ///
+    /// - Parameter tries: How often a check that does not finish is begun. Such a check bars a switchover.
+    func switchoverWarnings(tries: Int = 3, _ done: @escaping ([String]) -> Void) {
         guard let primary = node.openPrimary else { return done([]) }
-        let unknown = [
-            "a switchover cuts long-running transactions, and empties all unlogged tables. \(primary) "
-                + "did not answer in time, so it is not known whether you have any"
-        ]
-        peers.ask(primary, PeerRequests.switchoverWarnings, "", within: Self.budget * 2) {
-            done($0.flatMap(\.self) ?? unknown)
+        peers.ask(primary, PeerRequests.switchoverWarnings, "", within: Self.budget * 2) { [self] answer in
+            let warnings =
+                answer.flatMap(\.self) ?? [
+                    UnloggedTableWarning.unchecked("\(primary) did not answer in time")
+                ]
+            guard tries > 1, warnings.contains(where: UnloggedTableWarning.isUnchecked) else {
+                return done(warnings)
+            }
+            switchoverWarnings(tries: tries - 1, done)
         }
+    }
+
+    /// Passes the warnings about the unlogged tables that a switchover would empty to `done`.
+    func unloggedLosses(tries: Int = 3, _ done: @escaping ([String]) -> Void) {
+        switchoverWarnings(tries: tries) { done($0.filter(UnloggedTableWarning.matches)) }
     }
 
     func ownTunedSettings(_ done: @escaping ([TunedSetting]?) -> Void) {

@@ -38,9 +38,10 @@ struct ScheduleRequest {
         guard let at = arguments[.at].flatMap({ Int64($0) }), (0...Self.latest).contains(at) else {
             return call.fail(.usage, "--at: the time is not a valid time between the years 1970 and 9999")
         }
-        let command = ScheduledCommand(kind, at: at, member: member, region: region)
+        var command = ScheduledCommand(kind, at: at, member: member, region: region)
+        if kind == .switchover, arguments[.yes] != nil { command.acceptsLoss = true }
         let isPaused = node.status().paused
-        call.request(.schedule(change: .add(command: command))) { [call] answer in
+        call.request(.schedule(change: .add(command: command))) { [call, command] answer in
             var answer = answer
             answer.target = member
             answer.content = [.plain("a \(command.text) is scheduled for \(command.date)")]

@@ -33,13 +33,18 @@ final class ScheduledCommandRunner {
     private let node: any NodeView
     private let loop: EventLoop
     private let switchovers: SwitchoverRetrier
+    private let inquiries: PostgresQueryService
     private let clock: ClockWatch
     var tell: (EventRecord.Level, String) -> Void = { _, _ in }
 
     private var stage = ScheduledCommandStage.idle
     private var timer: TimerID?
 
-    init(node: any NodeView, loop: EventLoop, switchovers: SwitchoverRetrier, clock: ClockWatch) {
+    init(
+        node: any NodeView, loop: EventLoop, switchovers: SwitchoverRetrier, inquiries: PostgresQueryService,
+        clock: ClockWatch
+    ) {
+        self.inquiries = inquiries
         (self.node, self.loop, self.switchovers, self.clock) = (node, loop, switchovers, clock)
     }
 
@@ -145,7 +150,14 @@ final class ScheduledCommandRunner {
                 end(command, .notice, "was not needed: \(answer.lines.joined(separator: "; "))")
             }
         }
-        switchovers.submit(wish)
+        inquiries.unloggedLosses { [self] losses in
+            if let loss = losses.first, command.acceptsLoss != true {
+                return end(
+                    command, .warning, "was cancelled, because it was scheduled without --yes: \(loss)")
+            }
+            wish.losses = losses
+            switchovers.submit(wish, about: primary)
+        }
     }
 
     private func restart(_ command: ScheduledCommand) {

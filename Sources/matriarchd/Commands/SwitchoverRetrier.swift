@@ -10,6 +10,8 @@ final class SwitchoverRetrier {
         let command: Command
         /// Whether the request may be retried. If this is false, the node's first answer is final.
         var mayWait = true
+        /// The warnings about unlogged tables, which are recorded as events when the switchover is accepted.
+        var losses: [String] = []
         /// Receives the progress messages that say what the switchover is waiting for.
         var progress: (String) -> Void = { Log.notice("switchover: \($0)") }
         /// Returns false once the client has disconnected. The retries then stop, so that no switchover
@@ -44,6 +46,8 @@ final class SwitchoverRetrier {
     private let backups: BackupHandler
     /// Records an event when a request is abandoned.
     var tell: (String) -> Void = { _ in }
+    /// Records an event for a warning about unlogged tables.
+    var tellLoss: (String) -> Void = { _ in }
 
     init(node: any NodeView, loop: EventLoop, backups: BackupHandler) {
         (self.node, self.loop, self.backups) = (node, loop, backups)
@@ -76,6 +80,7 @@ final class SwitchoverRetrier {
             return wait(wish, for: "\(absent) is not reachable", atMost: Self.arrivalTime)
         }
         node.request(wish.command) { [self] answer in
+            if answer.verdict == .accepted, answer.target != nil { wish.losses.forEach(tellLoss) }
             guard answer.verdict == .tryAgain else { return wish.done(answer) }
             let reason = answer.reason ?? "no reason given"
             guard wish.mayWait, !isOvertaken(wish) else { return giveUp(wish, reason) }

@@ -112,6 +112,7 @@ final class Agent {
         (helpers.rotation.secrets, helpers.rotation.passwords) = (secrets, credentialFiles)
         local.request = { [unowned self] in request($0, $1) }
         helpers.switchovers.tell = { [unowned self] in tell(.refused, .warning, $0) }
+        helpers.switchovers.tellLoss = { [unowned self] in tell(.note, .warning, $0) }
         helpers.schedule.tell = { [unowned self] in tell(.scheduled, $0, $1) }
         helpers.clock.onVerdict = { [local] in local.node.observe(.clockDiffers, $0, until: .never) }
         hooks.onVerdict = { [local] in local.node.observe(.hookFails, $0, until: .never) }
@@ -135,6 +136,8 @@ final class Agent {
     var releasedDocument: ClusterDocument? {
         exitCode == 0 && local.node.isReleased ? local.node.document : nil
     }
+
+    var openPrimary: MemberID? { local.node.openPrimary }
 
     /// Passes an event to the node and performs the resulting effects. Events that arise meanwhile are
     /// queued, and are handled in order afterwards.
@@ -217,9 +220,16 @@ final class Agent {
     }
 
     /// Begins a planned stop. The configuration on disk is checked first, so that the other members learn
-    /// whether this agent will be able to start again.
+    /// whether this agent will be able to start again. A primary that hands over records which unlogged
+    /// tables that empties.
     func stop() {
-        let begin = { [unowned self] in request(.stop) { _ in } }
+        let begin = { [unowned self] in
+            guard local.node.handsOverAtStop else { return request(.stop) { _ in } }
+            helpers.inquiries.unloggedLosses(tries: 1) { [unowned self] losses in
+                losses.forEach(helpers.switchovers.tellLoss)
+                request(.stop) { _ in }
+            }
+        }
         guard let check = helpers.checks.settings else { return begin() }
         check.run(then: begin)
     }

@@ -65,6 +65,7 @@ struct AgentComponents {
         upgrade = UpgradeHandler(node: node, loop: loop, peers: peers)
         rollback = RollbackHandler(node: node, loop: loop, peers: peers)
         switchovers = SwitchoverRetrier(node: node, loop: loop, backups: backups)
-        schedule = ScheduledCommandRunner(node: node, loop: loop, switchovers: switchovers, clock: clock)
+        schedule = ScheduledCommandRunner(
+            node: node, loop: loop, switchovers: switchovers, inquiries: inquiries, clock: clock)
     }
 }

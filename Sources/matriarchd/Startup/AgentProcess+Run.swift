@@ -110,7 +110,11 @@ extension AgentProcess {
                 let why = answer.reason ?? "no reason given"
                 Log.warning("SIGUSR1: no switchover: \(why)")
             }
-            agent.helpers.switchovers.submit(wish)
+            let (helpers, primary) = (agent.helpers, agent.openPrimary)
+            helpers.inquiries.unloggedLosses(tries: 1) { losses in
+                wish.losses = losses
+                helpers.switchovers.submit(wish, about: primary)
+            }
         case SIGHUP:
             reload(agent)
             agent.helpers.checks.settings?.run()

@@ -51,6 +51,14 @@ extension Configuration {
     func checkBootstrap() throws(StartError) {
         guard stateSlots.isEmpty else { return }
         if let obstacle = obstacleToBootstrap { throw StartError("\(obstacle)") }
+        let instance = postgresInstance
+        let hasData = [dataDirectory, instance.adoptedDirectory].contains { Files.exists($0 + "/PG_VERSION") }
+        if bootstrapExpect != nil, !hasData, Files.exists(instance.restoredDirectory) {
+            throw StartError(
+                "\(instance.restoredDirectory) is left from a `matriarch restore --new-cluster` that has not "
+                    + "succeeded, so this node would create an empty cluster. Run the restore again. If you do "
+                    + "want an empty cluster, remove that directory")
+        }
         let files = [
             ("operator_password_file", operatorPassword == nil ? operatorPasswordFile : nil),
             ("replication_password_file", replicationPassword == nil ? replicationPasswordFile : nil),

@@ -26,8 +26,46 @@ extension RealPostgres {
                 #expect(try cluster.primary().name == primary.name)
                 #expect(try primary.value("select count(*) from carts") == "9")
                 try other.order("switchover", "--yes")
+                try expectEventNamesTable(on: other)
+                try handOverUnasked(cluster)
                 _ = try cluster.primary().value("drop table carts")
             }
+        }
+
+        private func expectEventNamesTable(_ name: String = "carts", on node: ClusterNode) throws {
+            #expect(node.log().contains("unlogged tables of database postgres: public.\(name)"))
+        }
+
+        /// A signal and a stop can't ask, so they hand over and say what that costs.
+        private func handOverUnasked(_ cluster: Cluster) throws {
+            for (table, signal) in [("baskets", SIGUSR1), ("bags", SIGTERM)] {
+                try cluster.until(cluster.bearsALoss, within: Arena.timeout)
+                let primary = try cluster.primary()
+                _ = try primary.value("create unlogged table \(table) as select 1")
+                try primary.signalAgent(signal)
+                try cluster.until(.primary(isNot: primary.name), seenBy: cluster.others(than: primary))
+                try expectEventNamesTable(table, on: primary)
+                _ = try cluster.primary().value("drop table \(table)")
+                guard signal == SIGTERM else { continue }
+                _ = try primary.waitForAgent(within: Arena.timeout)
+                try primary.start()
+            }
+        }
+
+        @Test("After a failed restore of a cluster, the agent creates no empty one")
+        func failedRestore() throws {
+            let cluster = try Arena.makeCluster(nodes: 1)
+            defer { _ = try? cluster.destroy() }
+            let node = cluster.nodes[0]
+            try node.configure(["bootstrap_expect": "1"])
+            let failed = try node.command("restore", "--latest", "--new-cluster", "--repository", "/nowhere")
+            #expect(failed.status != 0 && failed.error.contains("will not start"), "\(failed)")
+            try node.start()
+            #expect(try !node.waitForAgent(within: Arena.timeout).isSuccess)
+            #expect(node.log().contains("would create an empty cluster"))
+            #expect(rmdir(node.dataDirectory + ".restored") == 0)
+            try node.start()
+            try cluster.until(.writable, within: Arena.timeout)
         }
 
         @Test("A password in the agent's environment reaches neither a hook nor Postgres")

@@ -197,7 +197,7 @@ extension RealPostgres {
                 try lost.nodes[0].returnPower()
                 try lost.until("it says why it is closed", within: Arena.timeout) {
                     try lost.nodes[0].command("explain").output.contains(
-                        #/this (cluster|former primary site) refuses writes/#)
+                        #/this cluster refuses writes|former primary site takes no writes/#)
                 }
                 #expect(try !lost.nodes[0].view().writable)
                 try lost.until("it refuses clients instead of holding them", within: Arena.timeout) {
@@ -215,12 +215,32 @@ extension RealPostgres {
             }
         }
 
+        @Test("A copy is promoted beside its source, which stays open")
+        func copy() throws {
+            try withSites(nodes: 1) { sites in
+                let (source, copy) = (sites.first.nodes[0], sites.second.nodes[0])
+                try copy.order("cluster", "promote", "--copy")
+                _ = try copy.value("create table trial ()", at: copy.entrance)
+                try source.losePower()
+                try source.returnPower()
+                try sites.first.until(.writable, within: Arena.timeout)
+                _ = try source.value("create table trial ()", at: source.entrance)
+                #expect(try copy.command("alarms").status == 0)
+            }
+        }
+
         @Test("After a forced promotion the old site is rewound, and keeps its diverged WAL")
         func afterForce() throws {
             try withSites(nodes: 3) { sites in
                 let (first, second) = (sites.first, sites.second)
                 try first.until(first.bearsALoss, within: Arena.timeout)
                 try second.nodes[0].order("cluster", "promote", "--force", "--yes")
+                try first.until("the open site closes", within: Arena.timeout) {
+                    try first.nodes[0].command("explain").output.contains(
+                        "former primary site takes no writes")
+                }
+                #expect(try first.nodes[0].command("cluster", "promote").status == 1)
+                try first.nodes[0].order("cluster", "promote", "--force", "--yes")
                 _ = try first.primary().value("create table only_here as select 1", at: first.entrances[0])
                 try first.nodes.losePower()
                 for node in first.nodes { try node.returnPower() }
@@ -243,8 +263,9 @@ extension RealPostgres {
                 try untilMoved(from: first, sites)
                 #expect(count("clone", at: first) == clones)
                 try second.until("the alarm ends", within: Arena.timeout) {
-                    try second.nodes[0].command("alarms").status == 0
+                    try !second.nodes[0].command("alarms").output.contains("both this cluster")
                 }
+                #expect(try second.nodes[0].command("alarms").output.contains("commits-lost"))
                 for node in first.nodes {
                     #expect(try node.value("select to_regclass('only_here') is null") == "t")
                     #expect(try !Files.list(node.dataDirectory + ".diverged").isEmpty)

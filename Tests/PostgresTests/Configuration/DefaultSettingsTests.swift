@@ -11,6 +11,20 @@ struct DefaultSettingsTests {
         await #expect(processExitsWith: .success) { onRealPostgres { try Self.story() } }
     }
 
+    @Test func aUsersSlotMayUseTheDiskAndAMembersSlotGoesFirst() throws {
+        func limits(wal: UInt64, used: UInt64, at limit: Int? = 90) -> (all: UInt64?, members: UInt64) {
+            let found = SlotLimits(
+                wal: wal << 30, used: used << 30, free: (100 - used) << 30, readOnlyAt: limit,
+                isShort: limit != nil && used >= 80, isFull: limit != nil && used >= 90)
+            return (found.all.map { ($0 + 1 << 29) >> 30 }, found.members >> 30)
+        }
+        #expect(limits(wal: 25, used: 26) == (nil, 16))
+        #expect(limits(wal: 50, used: 80) == (58, 4), "the disk may reach 88 %")
+        #expect(limits(wal: 60, used: 90) == (58, 2), "the slot that has filled the disk is given up")
+        #expect(limits(wal: 2, used: 90) == (5, 2), "a slot that has not is kept")
+        #expect(limits(wal: 1, used: 26, at: nil) == (63, 16))
+    }
+
     private static func story() throws {
         let (a, b) = try Instance.withStandby()
         for name in ["wal_sender_timeout", "wal_receiver_timeout"] {
@@ -39,12 +53,14 @@ struct DefaultSettingsTests {
         try configure { $0 == "3TB" }
         try Files.replace(path, original)
         #expect(b.report.hasDrifted)
-        try configure { $0?.hasSuffix("GB") == true }
+        try configure { $0 != "3TB" }
+        #expect(try b.sql(DefaultSettings.memberSlotLimit).flatMap { UInt64($0) } ?? 0 > 0)
         b.settings = [
-            PostgresSetting(name, "-1"),
+            PostgresSetting(name, "2TB"),
             PostgresSetting("wal_receiver_timeout", "2 min"),
         ]
-        try configure { $0 == "-1" }
+        try configure { $0 == "2TB" }
+        #expect(try b.sql(DefaultSettings.memberSlotLimit) == nil)
         #expect(try DefaultSettings(instance: b.postgres).streamTimeout == "2min")
         try b.sql("alter system set \(name) = '5TB'")
         try configure { $0 == "5TB" }

@@ -79,6 +79,7 @@ import Testing
         text.replacing(directory.path, with: "DIR")
             .replacing("matriarch  \"\(CurrentUser.name)\"", with: "matriarch  USER")
             .replacing(#/max_slot_wal_keep_size = '\d+MB'/#, with: "max_slot_wal_keep_size = SIZE")
+            .replacing(#/member_slot_limit = '\d+'/#, with: "member_slot_limit = SIZE")
             .replacing(#/ {100,}/#, with: "PADDING\n")
     }
 }

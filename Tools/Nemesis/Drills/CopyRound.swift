@@ -46,6 +46,8 @@ struct CopyRound: Round {
 
     var names: [String] { [flaw.rawValue] + upheavals.map(\.rawValue) + (isStrict ? ["strict"] : []) }
 
+    func makeGround() throws -> DrillGround { try DrillGround(isStrict: isStrict) }
+
     func play(on ground: DrillGround) throws {
         try ground.start()
         let scene = CopyScene(ground, random: random)

@@ -7,12 +7,15 @@ public enum Drill: String, CaseIterable, Sendable {
     case copies
     /// See `FileFaultRound`.
     case files
+    /// See `LayoutRound`.
+    case layouts
 
     /// The names that can restrict the rounds.
     public var names: [String] {
         switch self {
         case .copies: CopyRound.Flaw.allCases.map(\.rawValue) + CopyRound.Upheaval.allCases.map(\.rawValue)
         case .files: FileFault.allCases.map(\.rawValue)
+        case .layouts: LayoutRound.Layout.allCases.map(\.rawValue) + ["young"]
         }
     }
 
@@ -40,12 +43,13 @@ public enum Drill: String, CaseIterable, Sendable {
         switch self {
         case .copies: CopyRound(seed: seed)
         case .files: FileFaultRound(seed: seed)
+        case .layouts: LayoutRound(seed: seed)
         }
     }
 
     private func play(_ round: any Round, seed: UInt64) throws -> [String] {
         printLine("seed \(seed): \(round.names.joined(separator: ", "))")
-        let ground = try DrillGround(isStrict: round.isStrict)
+        let ground = try round.makeGround()
         var complaints: [String] = []
         do { try round.play(on: ground) } catch {
             complaints.append("seed \(seed): \(error)")
@@ -61,8 +65,8 @@ public enum Drill: String, CaseIterable, Sendable {
 protocol Round {
     /// What the round consists of.
     var names: [String] { get }
-    /// Whether the cluster is in mode `quorum_strict`, instead of the default mode.
-    var isStrict: Bool { get }
+    /// Makes the cluster, and starts nothing yet.
+    func makeGround() throws -> DrillGround
     /// Starts the cluster and troubles it. Throws if the cluster breaks a promise.
     func play(on ground: DrillGround) throws
 }

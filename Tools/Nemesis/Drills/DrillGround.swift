@@ -19,12 +19,19 @@ final class DrillGround {
     private var halted: [Processes.Entry] = []
     private let began = Moment.current
 
-    init(isStrict: Bool) throws {
+    init(_ options: Cluster.Options) throws {
+        cluster = try Cluster(options)
+        members = cluster.nodes
+    }
+
+    /// Makes three members and a spare machine, with a short lease and small segments.
+    ///
+    /// - Parameter isStrict: Whether the cluster is in mode `quorum_strict`, instead of the default mode.
+    convenience init(isStrict: Bool) throws {
         var settings = ["lease_duration": "\(Scene.lease.wholeSeconds)s"]
         if isStrict { settings["synchronous_mode"] = "quorum_strict" }
-        cluster = try Cluster(Cluster.Options(spares: 1, placement: .namespaces, settings: settings))
+        try self.init(Cluster.Options(spares: 1, placement: .namespaces, settings: settings))
         try cluster.useSmallSegments()
-        members = cluster.nodes
     }
 
     func start() throws {

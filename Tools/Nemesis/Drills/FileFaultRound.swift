@@ -6,7 +6,6 @@ internal import Platform
 struct FileFaultRound: Round {
     let fault: FileFault
     let share: Int
-    let isStrict = false
 
     /// Consecutive seeds go through every share for each kind of fault. The kinds have 16, 8 and 1 shares.
     init(seed: UInt64) {
@@ -17,6 +16,8 @@ struct FileFaultRound: Round {
     }
 
     var names: [String] { [fault.rawValue, "share \(share)"] }
+
+    func makeGround() throws -> DrillGround { try DrillGround(isStrict: false) }
 
     func play(on ground: DrillGround) throws {
         let injector = try FileFaultInjector(fault, share: share, in: ground.cluster)

@@ -5,10 +5,11 @@ import Supervision
 /// later history; and at every instant the primary waits for at least what the committed document counts on.
 ///
 /// Excepted: a machine whose data was put back to an older copy and that nobody has found out yet. That is a
-/// copy destroyed, and one that says that it is whole. And what an operator took upon himself to lose.
+/// copy destroyed, and one that says that it is whole. And what an operator took upon himself to lose,
+/// provided that the alarm `commits-lost` tells of it. That alarm is never raised where no loss is permitted.
 struct DurabilityChecker: Checker {
     let name = "I5 I13 I24 durability"
-    let sights: [Sight] = [.synchronous, .history, .write]
+    let sights: [Sight] = [.synchronous, .history, .write, .event]
     /// For each branch of the WAL, the LSN up to which clients know it.
     private var known: [LSN?] = []
     /// The branches on which a primary that could not be fenced still wrote when a failover was forced.
@@ -18,6 +19,10 @@ struct DurabilityChecker: Checker {
     /// Where the branches of the new version ended at its rollback. A primary that stood still may answer a
     /// commit from before that much later.
     private var rolledBackEnds: [Int: LSN] = [:]
+    /// The newest term in which `commits-lost` was raised.
+    private var lossToldIn: Term = 0
+    /// Whether the cluster has ever been in mode `off`, had an override, or followed a source.
+    private var hasPermittedLoss = false
 
     mutating func observe(_ seen: Observation, in world: World) -> String? {
         forgetRolledBack(world)
@@ -34,7 +39,7 @@ struct DurabilityChecker: Checker {
             let isGivenUp = givenUp.contains(log.branch) && machine.postgres.waitsForNoStandby
             // Mode `auto` promises nothing for the writes of a foreign source.
             let durability = world.newestCommitted?.document.durability
-            let isPromised = machine.isSource ? durability?.isQuorum == true : durability?.allowsLoss == false
+            let isPromised = machine.isSource ? durability?.isQuorum == true : durability?.mode != .off
             // In mode `off` a primary that was replaced may tell clients what nobody promised to keep.
             guard let document = world.newestCommitted?.document, !world.isLeftBehind(machine),
                 document.primary?.member == machine.id
@@ -45,7 +50,14 @@ struct DurabilityChecker: Checker {
             return nil
         case .promoted(let machine, _, let log): return judge(machine, log, world)
         case .ruleChanged(let machine): return judgeRules(of: machine, world)
-        case .persisting(let machine, _):
+        case .recorded(let machine, let event) where event.kind == ProblemKind.commitsLost.rawValue:
+            lossToldIn = max(lossToldIn, machine.agent.node?.term ?? 0)
+            return hasPermittedLoss ? nil : "\(machine.id) raises commits-lost, although no loss is permitted"
+        case .persisting(let machine, let state):
+            if let document = state.hard.accepted?.document, !hasPermittedLoss {
+                hasPermittedLoss =
+                    document.durability.mode == .off || !document.overrides.isEmpty || document.source != nil
+            }
             guard let primary = world.newestCommitted?.document.primary?.member else { return nil }
             return primary == machine.id ? judgeRules(of: machine, world) : nil
         default: return nil
@@ -80,11 +92,14 @@ struct DurabilityChecker: Checker {
         }
         guard !missing.isEmpty else { return nil }
         for part in missing { known[part.branch] = nil }
-        guard let document = world.newestCommitted?.document, !document.durability.allowsLoss,
-            document.pendingOverride == nil
+        guard let document = world.newestCommitted?.document, !world.machines.contains(where: \.hasOlderData)
         else { return nil }
-        if world.machines.contains(where: \.hasOlderData) { return nil }
         let lost = missing.map { "\(world.wal.position(of: $0))" }
+        if document.durability.mode == .off || document.pendingOverride != nil {
+            let epochs = missing.map { document.lineage(world.wal.timeline(of: $0))?.epoch ?? 0 }
+            guard epochs.contains(where: { $0 >= lossToldIn }) else { return nil }
+            return "\(machine.id) is promoted without \(lost.joined(separator: ", ")), and no alarm says so"
+        }
         return "\(machine.id) is promoted at \(world.wal.position(of: log)) without what clients know up to "
             + lost.joined(separator: ", ")
     }

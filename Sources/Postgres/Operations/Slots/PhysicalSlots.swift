@@ -67,6 +67,27 @@ struct PhysicalSlots {
                 try move(session, slot, to: reached, goal)
             }
         }
+        try renewSlotsOverLimit(session, goals.map(\.slot))
+    }
+
+    /// Recreates those of the members' slots `names` that are unused and retain more WAL than `SlotLimits`
+    /// allows a member. The next checkpoint can then remove that WAL.
+    private func renewSlotsOverLimit(_ session: Connection, _ names: [String]) throws {
+        let question = """
+            select slot_name from pg_replication_slots
+            where slot_name = any (string_to_array($1, ' ')) and not active
+              and restart_lsn < (select redo_lsn from pg_control_checkpoint())
+              and case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end
+                  - restart_lsn > (\(DefaultSettings.memberSlotLimit))::numeric
+            """
+        let over = try session.query(question, [names.joined(separator: " ")], until: context.deadline)
+        for name in over.firstColumn {
+            _ = try session.query("select pg_drop_replication_slot($1)", [name], until: context.deadline)
+            try create(session, name)
+            context.note(
+                "the replication slot \(name) has released its WAL, because its member is too far behind. "
+                    + "That member will catch up from the backup repository, or be cloned")
+        }
     }
 
     /// Drops the slot through which another cluster replicated from this one, now that the roles are reversed

@@ -95,8 +95,8 @@ struct SourceClusterProbe {
     }
 
     /// Returns the hosts that run a primary or, if there are none, at most one host that runs a standby. All
-    /// hosts are queried in parallel, because the start of the cluster waits for the result and the hosts of
-    /// a lost site never answer.
+    /// hosts are queried in parallel, because the hosts of a lost site never answer, and one that returns
+    /// waits only briefly for the plan's notice.
     private func primaries(_ view: inout SourceClusterStatus) throws -> [Upstream] {
         let found = Mutex<[(upstream: Upstream, answer: Result<Bool, PostgresError>)]>([])
         var threads: [Thread] = []
@@ -104,21 +104,26 @@ struct SourceClusterProbe {
             defer { for thread in threads { thread.join() } }
             for upstream in plan.hosts {
                 threads.append(
-                    try Thread.start(name: "ask-partner") { [instance] in
+                    try Thread.start(name: "ask-partner") { [instance, plan] in
                         do throws(PostgresError) {
-                            guard let server = try Self.askIfListening(upstream, from: instance)?.server
+                            guard
+                                let host = try Self.askIfListening(upstream, as: plan.notice, from: instance)
                             else { return }
-                            found.withLock { $0.append((upstream, .success(server.isPrimary))) }
+                            found.withLock { $0.append((upstream, .success(host.server.isPrimary))) }
+                            guard host.server.isPrimary, plan.notice != nil else { return }
+                            withExtendedLifetime(host) { Deadline.pause(SourceProbeRequest.noticeTime) }
                         } catch { found.withLock { $0.append((upstream, .failure(error))) } }
                     })
             }
         }
-        var (writing, others) = ([Upstream](), [Upstream]())
+        var (writing, others, rejections) = ([Upstream](), [Upstream](), 0)
         for (upstream, answer) in found.withLock({ $0 }) {
             do { try answer.get() ? writing.append(upstream) : others.append(upstream) } catch {
                 view.doubts.append("\(error)")
+                if error.state?.category == "28" { rejections += 1 }
             }
         }
+        view.isRejected = rejections == plan.hosts.count
         return writing.isEmpty ? Array(others.prefix(1)) : writing
     }
 
@@ -152,25 +157,28 @@ struct SourceClusterProbe {
     /// Queries one host, and returns nil if no Postgres is listening there. A broken connection is retried,
     /// because a server that is shutting down breaks connections, and that does not show yet whether the
     /// server is down.
-    private static func askIfListening(_ upstream: Upstream, from instance: PostgresInstance, tries: Int = 3)
-        throws(PostgresError) -> ProbedHost?
-    {
+    private static func askIfListening(
+        _ upstream: Upstream, as name: String? = nil, from instance: PostgresInstance, tries: Int = 3
+    ) throws(PostgresError) -> ProbedHost? {
         let isQuickUntil = Deadline.after(.seconds(1))
-        do { return try Self.ask(upstream, from: instance) } catch {
+        do { return try Self.ask(upstream, as: name, from: instance) } catch {
             // A refused TCP connection is taken as proof that no Postgres is listening on that host.
             if error.kind == .unreachable, error.message.contains("Connection refused") { return nil }
             let isBrokenOff = [.unreachable, .lost, .server(SQLState("57P01"))].contains(error.kind)
             guard isBrokenOff, tries > 1 else { throw error }
             Deadline.pause(.milliseconds(20))
-            return try askIfListening(upstream, from: instance, tries: isQuickUntil.isPast ? 1 : tries - 1)
+            return try askIfListening(
+                upstream, as: name, from: instance, tries: isQuickUntil.isPast ? 1 : tries - 1)
         }
     }
 
-    static func ask(_ upstream: Upstream, from instance: PostgresInstance) throws(PostgresError) -> ProbedHost
+    /// - Parameter name: The session's `application_name`; nil for the usual one.
+    static func ask(_ upstream: Upstream, as name: String? = nil, from instance: PostgresInstance)
+        throws(PostgresError) -> ProbedHost
     {
         var deadline: Deadline { Deadline.after(timeout) }
         var asking = upstream
-        asking.applicationName = "matriarch_survey"
+        asking.applicationName = name ?? "matriarch_survey"
         let session = try asking.replicationSession(from: instance, until: deadline)
         let row = try session.command("IDENTIFY_SYSTEM", until: deadline).first?.map { $0 ?? "" } ?? []
         guard row.count >= 3, let system = UInt64(row[0]), let timeline = Timeline(row[1]),

@@ -44,12 +44,16 @@ extension PostgresInstance {
             let drain =
                 "the switchover waits for that work, so writes may pause for up to drain_timeout longer"
             return work.map(\.text) + (work.isEmpty ? [] : [drain])
-                + ask(HealthQuery.unlogged, in: names, on: &tour, until: deadline).map(\.text)
+                + ask(HealthQuery.unlogged, in: names, on: &tour, until: deadline).map {
+                    $0.subject == "databases" ? UnloggedTableWarning.unchecked($0.text) : $0.text
+                }
         } catch {
-            return [
-                "could not check for the long-running work and unlogged tables that a switchover "
-                    + "loses: \(error)"
-            ]
+            // The files show whether there is an unlogged table at all, even if Postgres does not answer.
+            let oids = Result { try Files.list(data("base")) }
+            if case .success(let oids) = oids, !oids.contains(where: { hasUnloggedRelations(($0, "")) }) {
+                return ["could not check for the long-running work that a switchover cuts: \(error)"]
+            }
+            return [UnloggedTableWarning.unchecked("\(error)")]
         }
     }
 

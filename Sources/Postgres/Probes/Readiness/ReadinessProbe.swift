@@ -206,6 +206,10 @@ public final class ReadinessProbe: Sendable {
         if plan.triesProxy, let proxy { ClientCheck.tryProxy(at: proxy, on: plan.own.member, &report) }
         trySources(plan.sources, &memory.workingSources, &report)
         Self.explainPortShortage(on: plan.own.member, &report)
+        if !report.faults.isEmpty, !Files.exists(instance.standbySignal) {
+            report.unloggedLosses =
+                instance.switchoverWarnings(within: Self.timeout).filter(UnloggedTableWarning.matches)
+        }
         return report
     }
 

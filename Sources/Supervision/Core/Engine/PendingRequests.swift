@@ -9,6 +9,8 @@ struct PendingRequests: Sendable {
         enum Requester: Hashable, Sendable {
             case request(RequestID)
             case forwarded(UInt64, InboundLinkID)
+            /// The agent restarts Postgres of its own accord, and nobody waits for an answer.
+            case agent
         }
 
         enum Phase: Sendable { case checkpointing, readyToStop, stopOrdered }

@@ -81,6 +81,21 @@ extension Node {
         }
     }
 
+    /// Whether this member's promotion at `position` may discard acknowledged commits. That takes mode `off`
+    /// or an operator's override, and no proof that the last primary's WAL ends at or before `position`.
+    func mayLoseCommits(
+        after position: WALPosition, _ document: ClusterDocument, _ promotion: PromotionProgress
+    )
+        -> Bool
+    {
+        guard document.durability.allowsLoss || document.pendingOverride != nil,
+            !holdsFinal([(me, position)], document)
+        else { return false }
+        return !frozenPositions(document, promotion).contains {
+            isIntactLastPrimary($0, $1, document) && $1.lsn <= position.lsn
+        }
+    }
+
     /// Whether one of the `frozen` members has all the WAL that the previous primary wrote before its clean
     /// shutdown. In a standby cluster that is being promoted, the WAL must instead reach the recorded end of
     /// the source's WAL.

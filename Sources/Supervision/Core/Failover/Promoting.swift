@@ -254,6 +254,9 @@ extension Node {
     /// timeline for this member. Returns whether the document was proposed.
     mutating func reserveTimeline(by document: ClusterDocument) -> Bool {
         guard raft.canPropose else { return false }
+        if let before = self.document, let start = document.currentLineage?.start {
+            reportCommitsLeft(after: start, before)
+        }
         var record = store.data
         record.intent = .promoting(epoch: raft.term, timeline: document.maximumTimeline)
         write(record)

@@ -19,6 +19,10 @@ struct PrimaryLSNHistory: Sendable {
         if marks.count > Self.longest { marks.removeFirst(Self.longest / 2) }
     }
 
+    /// Returns the latest known time at which the primary had not passed `lsn`; nil if even the oldest sample
+    /// is beyond it.
+    func time(atOrBefore lsn: LSN) -> Instant? { marks.last { $0.lsn <= lsn }?.at }
+
     /// Returns the replication lag in seconds of a standby that has replayed up to `replayed`, which is the
     /// age of the oldest sample beyond that LSN. Returns 0 if no sample is beyond it, and nil if the standby
     /// is behind even the oldest sample.

@@ -6,7 +6,7 @@ extension Node {
     /// primary is already open.
     mutating func noteOpening() {
         guard leadership != nil, leadership?.primary.openedAt == nil, writesAsPrimary, let leadership,
-            !isPrimaryRetired, mayOpen(leadership)
+            !isPrimaryRetired, reasonToDelayOpening == nil, mayOpen(leadership)
         else { return }
         self.leadership?.primary.opened(at: now)
         postgres.opened()
@@ -52,6 +52,7 @@ extension Node {
         if let why = jobs.failure(of: .configure)?.reason {
             return "\(PostgresOperationKind.configure.activity) failed: \(why)"
         }
+        if let reasonToDelayOpening { return reasonToDelayOpening }
         guard postgres.applied != nil, let syncSet = document?.durability.target else {
             return "Postgres is being configured as primary"
         }

@@ -6,6 +6,7 @@
 public enum ProblemKind: String, CaseIterable, Sendable {
     case splitBrain = "split-brain"
     case duplicateMachine = "duplicate-machine"
+    case commitsLost = "commits-lost"
     case noQuorum = "no-quorum"
     case noWrites = "no-writes"
     case wraparound = "wraparound"
@@ -75,6 +76,11 @@ public enum ProblemKind: String, CaseIterable, Sendable {
                 topic: "member", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
                 endEvent: .resolved,
                 endText: { "\($0) no longer sees two machines that claim to be the same member" })
+        case .commitsLost:
+            ProblemDefinition(
+                topic: "member", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved,
+                endText: { "the alarm commits-lost on \($0) has expired. That has restored no commit" })
         case .noQuorum:
             ProblemDefinition(
                 topic: "cluster",

@@ -1,7 +1,7 @@
 import Consensus
 
 // This file repairs failed readiness checks automatically where it can. A standby restarts its Postgres, and
-// a primary switches over to another member (protocol: Readiness).
+// a primary switches over to another member, or restarts in place to keep its unlogged tables (protocol: Readiness).
 
 extension Rule {
     static let restartUnready = Rule(
@@ -102,9 +102,16 @@ extension Node {
         guard var document else { return false }
         let fault = readiness.refusal ?? readiness.verdict.first { $0.restartRepairs == true }
         readiness.repairBegan(at: now)
+        let why = "\(me) fails a readiness check: \(fault?.reason ?? "")"
+        let losses = readiness.report?.unloggedLosses ?? []
+        if let loss = losses.first, fault?.restartRepairs == true, readiness.isRepairable {
+            requests.restartAsked(by: .agent, phase: .checkpointing, at: now)
+            record(.restart, .notice, "\(why). Its Postgres is restarted in place, because \(loss)")
+            return true
+        }
+        for loss in losses { record(.note, .warning, loss) }
         document.switchover = SwitchoverIntent(
             target: successor, from: me, term: raft.term, reason: "not ready")
-        let why = "\(me) fails a readiness check: \(fault?.reason ?? "")"
         record(.switchover, .notice, "switching over from \(me) to \(successor), because \(why)")
         return propose(document, "")
     }

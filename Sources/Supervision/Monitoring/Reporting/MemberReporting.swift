@@ -6,7 +6,7 @@ extension Node {
     /// Records a warning when this standby looks healthy but could not be promoted, so that an operator
     /// learns of the problem before a failover. Records a notice when the standby can be promoted again.
     mutating func warnOfUnpromotable() {
-        guard postgres.state == .standby && settings.replayDelay == nil || namesUnfollowedSource,
+        guard postgres.state == .standby && settings.replayDelay == nil || yieldsToOtherSite,
             announcer.changed(promotionObstacle: standbyObstacle)
         else { return }
         if let why = standbyObstacle {
@@ -42,7 +42,7 @@ extension Node {
         let isBriefWrite = decision.rule == Rule.recordOnItsWay.name && now - ruleSince < .seconds(1)
         let wait = isBriefWrite && isServing ? nil : decision.reason
         report.reason = seriousError ?? wait ?? openingObstacle ?? healthWarning ?? standbyObstacle
-        if namesUnfollowedSource { report.reason = seriousError ?? sourceRefusal }
+        if yieldsToOtherSite { report.reason = seriousError ?? sourceRefusal }
         report.reasonCode = report.reason.map { isKeptBehind && $0 == postgresRefusal ? .keptBehind : .other }
         report.sourceHosts = sourceHostsToTell
         report.primaryFault = health.primaryFault
@@ -83,7 +83,7 @@ extension Node {
     /// The reason why this standby must not be promoted even though it may be replicating normally; nil if
     /// there is no such reason.
     private var standbyObstacle: String? {
-        postgres.state == .standby || namesUnfollowedSource ? postgresRefusal : nil
+        postgres.state == .standby || yieldsToOtherSite ? postgresRefusal : nil
     }
 
     /// The role that this node announces to external tools through its hooks. The role is `primary` only
@@ -115,7 +115,7 @@ extension Node {
         }
         if isStopping, !fence.isPostgresAlive { return .stopped }
         if fence.isSuspended { return .fenced }
-        if postgresFailure != nil || namesUnfollowedSource { return .failed }
+        if postgresFailure != nil || yieldsToOtherSite { return .failed }
         switch store.data.state {
         case .cloning: return .cloning
         case .rewinding: return .rewinding

@@ -1,0 +1,207 @@
+import Consensus
+
+// This file has the rules by which a source closes when one of its standby clusters, its *followers*, has
+// been promoted. A source has no login at a follower, so the follower reports over the connection by which it
+// used to replicate (docs/internals/standby-clusters.md: The followers of a source).
+
+extension Rule {
+    static let recordFollowers = Rule(
+        name: "record-followers",
+        why: "The cluster updates its list of the standby clusters that follow it. This is routine.",
+        applies: { $0.isOpen && $0.nextFollowers != nil },
+        action: { node in node.nextFollowers.map { .propose($0.document, $0.text) } ?? .wait(nil) })
+
+    static let recordSuccessor = Rule(
+        name: "record-successor",
+        why: "A standby cluster of this cluster was promoted. The cluster records that, so that it stays "
+            + "closed after a reboot.",
+        applies: { node in
+            node.followers.successor != nil && node.view.successorSite == nil && node.raft.canPropose
+        },
+        action: { _ in .featureStep { $0.recordSuccessor() } })
+
+    static let stopForSuccessor = Rule(
+        name: "stop-for-successor",
+        why: "The primary is shut down, because another site has taken over the writes.",
+        applies: { $0.isSuperseded && $0.fence.isPostgresAlive && $0.fence.armedEpoch != nil },
+        action: { node in
+            .order(
+                .stop(
+                    bound: node.settings.stopTimeout, leavingBehind: node.standbysLeftBehind, isPatient: true)
+            )
+        })
+
+    static let superseded = Rule(
+        name: "superseded",
+        why: "Another site has taken over the writes, so this cluster starts no primary.",
+        remedy:
+            "to follow the other site, run `matriarch cluster demote`. If that site was only a test, or is "
+            + "gone for good, run `matriarch cluster promote --force` on this cluster",
+        applies: { $0.isLeader && $0.isSuperseded && !Rule.killUnarmed.applies($0) },
+        action: { .wait($0.sourceRefusal) })
+}
+
+extension StandbySource {
+    /// Whether `slot` has the form of the name that a standby cluster gives its slot at the source.
+    fileprivate static func isClusterSlot(_ slot: String) -> Bool {
+        guard slot.hasPrefix(slotPrefix) else { return false }
+        let parts = slot.split(separator: "_", omittingEmptySubsequences: false)
+        return parts.count > 2 && parts.last.flatMap { UInt32($0, radix: 16) } != nil
+    }
+
+    /// Returns the `application_name` under which the standby cluster with this slot reports its promotion.
+    static func promotionNotice(ofSlot slot: String) -> String {
+        "matriarch_promoted_" + (slot.split(separator: "_").last ?? "")
+    }
+}
+
+/// What this agent has seen of the cluster's followers. A follower is known by the name of its slot.
+struct FollowerMonitor: Sendable {
+    /// The time without an open primary after which a follower may have been promoted. An ordinary failover
+    /// takes less time, and so does not wait for the followers.
+    static let shortestOutage = Duration.seconds(15)
+    /// How long a primary waits for its followers after an outage. A promoted follower connects at least
+    /// every 4 s, even while some of this cluster's hosts are down.
+    static let longestWait = Duration.seconds(10)
+    /// The time after which an open primary forgets a follower that does not stream.
+    static let longestAbsence = Duration.seconds(7 * 86_400)
+    /// The most followers that the cluster document lists.
+    static let limit = 16
+
+    /// The last time at which the local primary accepted clients; nil if it has not since the agent's start.
+    private(set) var servedAt: Instant?
+    /// The time since which the local primary has run after an outage, without having opened.
+    private(set) var waitingSince: Instant?
+    /// The last time at which each follower streamed from the local primary.
+    private(set) var streamedAt: [String: Instant] = [:]
+    /// The follower that has reported its promotion to this leader; nil if none has.
+    private(set) var successor: String?
+
+    mutating func served(at now: Instant) { (servedAt, waitingSince) = (now, nil) }
+    mutating func wait(from now: Instant) { waitingSince = waitingSince ?? now }
+
+    /// Takes note of the replication connections of the local primary.
+    ///
+    /// - Parameter known: The followers that the cluster document lists. A notice from any other cluster is
+    ///   ignored, because that cluster took over before this one last did.
+    mutating func observe(_ connections: [StandbyProgress], known: [String], at now: Instant) {
+        for connection in connections where connection.flushed != nil {
+            guard let slot = connection.slot, StandbySource.isClusterSlot(slot) else { continue }
+            streamedAt[slot] = now
+        }
+        let promoted = known.first { slot in
+            connections.contains { $0.name == StandbySource.promotionNotice(ofSlot: slot) }
+                && streamedAt[slot] != now
+        }
+        successor = successor ?? promoted
+    }
+
+    /// Forgets what was known only for as long as the local Postgres ran as the primary.
+    ///
+    /// - Parameter known: The followers whose notice still counts.
+    mutating func primaryEnded(known: [String]) {
+        if !streamedAt.isEmpty { streamedAt = [:] }
+        waitingSince = nil
+        if let slot = successor, !known.contains(slot) { successor = nil }
+    }
+}
+
+extension Node {
+    /// Whether a follower has taken over the writes, and this cluster has not been demoted yet.
+    var isSuperseded: Bool { (view.successorSite ?? followers.successor) != nil && !view.refusesWrites }
+
+    /// The reason why this cluster refuses clients, if a follower has taken over.
+    var successorRefusal: String? {
+        guard isSuperseded, let slot = view.successorSite ?? followers.successor else { return nil }
+        return "this former primary site takes no writes, to prevent a split brain. Its standby cluster "
+            + "(replication slot \(slot)) was promoted. To follow that site, run `matriarch cluster demote`"
+    }
+
+    /// Whether a follower may have been promoted since this agent last knew of an open primary.
+    var mayBeSuperseded: Bool {
+        guard !view.followers.isEmpty else { return false }
+        let outage = max(FollowerMonitor.shortestOutage, raft.timings.lease * 3)
+        return ![followers.servedAt, peers.openBeacon?.at].contains { $0.map { now - $0 < outage } == true }
+    }
+
+    /// What the local primary waits for after an outage. It is nil once each follower streams again, or has
+    /// had the time to report a promotion.
+    var followerWait: String? {
+        guard let since = followers.waitingSince, now - since < FollowerMonitor.longestWait,
+            let silent = view.followers.first(where: { followers.streamedAt[$0] == nil })
+        else { return nil }
+        return "waiting up to \(FollowerMonitor.longestWait.wholeSeconds) s for the standby cluster with the "
+            + "replication slot \(silent), which may have been promoted in the meantime"
+    }
+
+    mutating func watchFollowers() {
+        if isOpen || writesUnderPreviousEpoch { followers.served(at: now) }
+        guard writesAsPrimary, let report = postgres.report else {
+            return followers.primaryEnded(known: isLeader ? view.followers : [])
+        }
+        // A running switchover must end first. The follower repeats its notice to the next primary.
+        followers.observe(report.standbys, known: switchover.isRunning ? [] : view.followers, at: now)
+        if mayBeSuperseded, leadership?.primary.isStoppedOnPurpose == false { followers.wait(from: now) }
+    }
+
+    /// The next update of the document's list of followers, with a message that describes it; nil if none is
+    /// due.
+    fileprivate var nextFollowers: (document: ClusterDocument, text: String)? {
+        let known = view.followers
+        guard !known.isEmpty || !followers.streamedAt.isEmpty, var document,
+            let opened = leadership?.primary.openedAt
+        else { return nil }
+        func absence(of slot: String) -> Duration { now - (followers.streamedAt[slot] ?? opened) }
+        let streaming = followers.streamedAt.filter { $0.value == now }.keys
+        if known.count < FollowerMonitor.limit, let new = streaming.filter({ !known.contains($0) }).min() {
+            document.followers = (known + [new]).sorted()
+            return (document, "a standby cluster follows this cluster through the replication slot \(new)")
+        }
+        guard let gone = known.first(where: { absence(of: $0) > FollowerMonitor.longestAbsence }) else {
+            return nil
+        }
+        document.followers = known.filter { $0 != gone }
+        return (
+            document,
+            "the standby cluster with the replication slot \(gone) has not streamed for a week, and is "
+                + "forgotten until it streams again"
+        )
+    }
+
+    fileprivate mutating func recordSuccessor() -> Bool {
+        guard var document, let slot = followers.successor else { return false }
+        (document.successorSite, document.scheduled) = (slot, [])
+        record(.fenced, .warning, successorRefusal ?? "")
+        return propose(document, "")
+    }
+
+    /// Handles `matriarch cluster promote` on a cluster whose follower has taken over. The cluster forgets
+    /// that follower, and so ignores its further notices.
+    mutating func handleReopenCommand(dryRun: Bool, force: Bool, _ document: ClusterDocument) -> CommandAnswer
+    {
+        let risk =
+            "the standby cluster of this cluster was promoted. This cluster lacks the writes that were made "
+            + "there, and both sites will accept writes if that site still runs"
+        guard force else {
+            return .refused("\(risk). Run `matriarch cluster demote`, or accept the risk with --force")
+        }
+        guard raft.canPropose, fence.armedEpoch == nil else {
+            return .tryAgain("the cluster is still closing")
+        }
+        let lines: [CommandOutputLine] = [.warning(risk), .plain("this cluster will accept writes again")]
+        if !dryRun {
+            record(.clusterPromoted, .warning, "an operator has reopened this cluster, although \(risk)")
+            stepRaft(.propose(document.forgettingSuccessor()))
+        }
+        return CommandAnswer(verdict: .accepted, content: lines)
+    }
+}
+
+extension ClusterDocument {
+    /// Returns the document in which the follower that has taken over, if any, no longer closes the cluster.
+    func forgettingSuccessor() -> ClusterDocument {
+        var next = self
+        (next.followers, next.successorSite) = (followers.filter { $0 != successorSite }, nil)
+        return next
+    }
+}
