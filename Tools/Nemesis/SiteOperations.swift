@@ -53,7 +53,7 @@ extension Operator {
         return unannounced("\(node.name) was delayed during \(result)")
     }
 
-    /// The spare node follows the cluster through a switchover, and is promoted by force. It must have each
+    /// The spare node follows the cluster through a switchover, and is promoted as a copy. It must have each
     /// row that was acknowledged before it had caught up.
     fileprivate func rehearseStandbyCluster() throws -> String {
         if upgradedTo != nil { return "the spare node has the former version" }
@@ -73,7 +73,7 @@ extension Operator {
         if spare.answer(to: ["cluster", "promote"], within: Self.timeout).refusal == nil {
             complaints.append("ACCEPTED: a standby cluster is promoted beside its running source")
         }
-        try spare.demand(["cluster", "promote", "--force", "--yes"], within: Self.timeout)
+        try spare.demand(["cluster", "promote", "--copy"], within: Self.timeout)
         complaints += try InsertLoad().judge(
             Rollback.survivors(of: history.clientOperations, after: rollbacks), restoredFrom: began,
             Session(spare.entrance, within: .seconds(30)))

@@ -13,8 +13,8 @@ struct SlotLimits: Equatable {
     let members: UInt64
 
     private static let gigabyte: UInt64 = 1 << 30
-    /// The disk usage, in per cent, that slots may cause if `disk_read_only_at` is off.
-    private static let mostUsage = 90
+    /// The value that stands in for `disk_read_only_at` while that setting is off.
+    private static let mostUsage = 95
 
     /// - Parameters:
     ///   - wal: The size of the existing WAL. `used` and `free` describe its disk. All three are in bytes.

@@ -1,5 +1,6 @@
 import Glibc
 import Lab
+import Platform
 import TestSupport
 import Testing
 

@@ -22,7 +22,7 @@ struct DefaultSettingsTests {
         #expect(limits(wal: 50, used: 80) == (58, 4), "the disk may reach 88 %")
         #expect(limits(wal: 60, used: 90) == (58, 2), "the slot that has filled the disk is given up")
         #expect(limits(wal: 2, used: 90) == (5, 2), "a slot that has not is kept")
-        #expect(limits(wal: 1, used: 26, at: nil) == (63, 16))
+        #expect(limits(wal: 1, used: 26, at: nil) == (68, 16))
     }
 
     private static func story() throws {
