@@ -14,7 +14,7 @@ extension Node {
     var mayAdmitClients: Bool { !view.isHeldForUpgrade && !isClosedForRestart && !isPrimaryRetired }
 
     /// What a primary that is otherwise ready must wait for before it first lets clients in. Normally nil.
-    var reasonToDelayOpening: String? { followerWait }
+    var reasonToDelayOpening: String? { followers.awaited(in: view, at: now) }
 
     /// Whether the Raft leader may start a failover, which makes a new primary. Normally true.
     ///
@@ -26,12 +26,14 @@ extension Node {
 
     /// Whether the cluster has given up having a primary, so that the present one must not be opened,
     /// restarted or replaced. Normally false.
-    var isPrimaryRetired: Bool { view.isDemoting || isSuperseded }
+    var isPrimaryRetired: Bool { view.isDemoting || followers.successor(in: view) != nil }
 
     /// The reason why a suspended primary must not continue. Normally nil.
     var reasonToKeepPrimaryDown: String? {
         if view.isDemoting { return "the cluster was demoted to a standby cluster" }
-        if isSuperseded || mayBeSuperseded { return "a standby cluster may have taken over" }
+        if isPrimaryRetired || followers.isAfterOutage(in: view, lease: raft.timings.lease, at: now) {
+            return "a standby cluster may have taken over"
+        }
         return view.isHeldForUpgrade || holdsOtherSystem ? "an upgrade is under way" : nil
     }
 

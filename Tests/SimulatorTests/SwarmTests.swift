@@ -19,7 +19,7 @@ struct SwarmTests {
     ) -> Simulation {
         var options = Options.swarm(seed: seed, setup: setup)
         options.synchronousMode = mode ?? options.synchronousMode
-        options.faults[.runShort] = nil
+        (options.faults[.runShort], options.hasUnloggedRows) = (nil, false)
         var simulation = Simulation(seed: seed, options: options)
         simulation.length = .seconds(minutes * 60)
         return simulation

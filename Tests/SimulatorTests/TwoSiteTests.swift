@@ -70,16 +70,22 @@ import Testing
             try untilFollowing(site)
         }
 
-        /// The first site shuts down cleanly, the second is promoted, and an operator reopens the first.
+        /// The first site shuts down cleanly, the second is promoted, and the first opens again out of its reach.
         func split() throws {
             var isDown = false
             first.shutDown { isDown = true }
             try until { isDown }
             try promote(second)
+            first.network.separate(first.machines, from: second.machines)
             for machine in first.machines { machine.agent.start() }
+            try until { Settled.complaint(in: first) == nil && Settled.complaint(in: second) == nil }
+            first.network.heal()
+        }
+
+        /// The first site has closed after a split, and an operator opens it again.
+        func reopen() throws {
             try until { first.newestCommitted?.document.successorSite != nil }
             try promote(first, force: true)
-            try until { Settled.complaint(in: first) == nil && Settled.complaint(in: second) == nil }
         }
 
         func expectClosed(_ site: World) {
@@ -155,6 +161,7 @@ import Testing
     @Test func twoSitesThatAcceptWritesRaiseAnAlarmUntilOneIsDemoted() throws {
         let sites = try Sites()
         try sites.split()
+        try sites.reopen()
         let address = try #require(sites.first.openPrimary).address
         try sites.until(within: .seconds(15)) { sites.second.hasProblem(.splitBrain, naming: address) }
         try sites.demote(sites.first)
@@ -200,7 +207,7 @@ import Testing
         let sites = try Sites(members: members)
         for machine in sites.first.machines { machine.crash() }
         try sites.promote(sites.second, force: true)
-        #expect(sites.second.hasProblem(.commitsLost, naming: "at the source"))
+        #expect(sites.second.hasProblem(.commitsLost, naming: "pg_wal"))
         for machine in sites.first.machines { machine.boot() }
         sites.expectClosed(sites.first)
         // It has recorded the promotion, so it needs no second notice.
@@ -249,6 +256,7 @@ import Testing
     @Test func aFormerSourceThatIsStartedAgainDoesNotKeepThePromotedSiteClosed() throws {
         let sites = try Sites()
         try sites.split()
+        try sites.reopen()
         for machine in sites.second.machines { machine.crash() }
         for machine in sites.second.machines { machine.boot() }
         try sites.until { sites.second.openPrimary != nil }

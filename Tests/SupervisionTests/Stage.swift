@@ -39,7 +39,7 @@ import Testing
 ///   the source; `ask demote [dry-run]`, `ask promote [force]`, `postgres primary other-site=0/700`,
 ///   `start … demoted`, `start … follows-source was-demoted`, `done background slots=… synced`
 /// - `wal same|twin|gone|behind|silent` what each later comparison of WAL finds
-/// - `start … followed` has a standby cluster; `postgres primary … follower=streams|promoted` is its session
+/// - `start … followed [superseded]` has a standby cluster; `postgres primary … follower=streams|promoted`
 /// - `copy b address=10.0.9.b [no-original]` a message of another agent with b's name; `refused-as-copy b
 ///   [original=]` is b's verdict about this agent, and `namesake [dialled]` a greeting under its own name
 /// - `short descriptors [silent]`, `crashed agent`, `paths [lost=b,c] [passed=b]`; a peer's checks are

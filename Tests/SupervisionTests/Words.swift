@@ -133,6 +133,7 @@ struct Words {
         if command.has("demoted") { document.demotion = Self.source }
         if command.has("follows-source") { document.source = StandbySource(login: Self.source) }
         if command.has("followed") { document.followers = ["standby_far_1a2b"] }
+        if command.has("superseded") { document.successorSite = document.followers.first }
         if command.has("was-demoted") { document.sourceSince = 1 }
         if command.has("reset") { document.walResetEpoch = document.primary?.epoch }
         document.formerSource = command.has("promoted-by-0.4") ? nil : document.formerSource ?? []
@@ -297,13 +298,7 @@ struct Words {
             report.standbys.append(
                 .init(name: "standby_site", state: "streaming", flushed: lsn, replayed: lsn, lagSeconds: 0))
         }
-        if let session = command["follower"] {
-            let (slot, lsn) = ("standby_far_1a2b", session == "streams" ? report.position?.lsn : nil)
-            report.standbys.append(
-                .init(
-                    name: lsn == nil ? StandbySource.promotionNotice(ofSlot: slot) : slot, state: "streaming",
-                    flushed: lsn, replayed: lsn, lagSeconds: nil, slot: lsn == nil ? nil : slot))
-        }
+        if let word = command["follower"] { report.standbys.append(follower(word, at: report.position?.lsn)) }
         if let text = command["unusable"] { report.unusable = String(text.map { $0 == "_" ? " " : $0 }) }
         if let text = command["unpromotable"] {
             report.unpromotable = text == "none" ? nil : String(text.map { $0 == "_" ? " " : $0 })
@@ -383,6 +378,13 @@ struct Words {
                 name: "matriarch:\(pieces[0]):1", state: pieces.count > 2 ? String(pieces[2]) : "streaming",
                 flushed: lsn, replayed: lsn, lagSeconds: nil)
         }
+    }
+
+    private func follower(_ word: String, at end: LSN?) -> StandbyProgress {
+        let (slot, lsn) = ("standby_far_1a2b", word == "streams" ? end : nil)
+        return StandbyProgress(
+            name: lsn == nil ? StandbySource.promotionNotice(ofSlot: slot) : slot, state: "streaming",
+            flushed: lsn, replayed: lsn, lagSeconds: nil, slot: lsn == nil ? nil : slot)
     }
 
     func memberReport() throws -> MemberReport {

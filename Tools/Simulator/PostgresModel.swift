@@ -428,23 +428,20 @@ final class PostgresModel {
             report.streamingFrom = server.upstream.map { "\($0.address):\($0.port)" }
             report.streamingName = receiver.name
         }
-        if server.phase == .primary {
-
-            report.standbys = server.senders.sorted { $0.key < $1.key }.map { index, sender in
-                let standby = world.network.machines[index].postgres
-                let replayed = standby.replayLeft > .zero ? standby.report().replayed : nil
-                return StandbyProgress(
-                    name: sender.name, state: sender.isStreaming ? "streaming" : "catchup",
-                    flushed: sender.flushed, replayed: replayed ?? sender.flushed,
-                    lagSeconds: nil, slot: sender.slot)
-            }
-            if let notice = server.notice, world.now < notice.until {
-                report.standbys.append(
-                    StandbyProgress(
-                        name: notice.name, state: "startup", flushed: nil, replayed: nil, lagSeconds: nil))
-            }
-        }
+        if server.phase == .primary { report.standbys = replicationConnections(of: server) }
         return report
+    }
+
+    private func replicationConnections(of server: Server) -> [StandbyProgress] {
+        let streams = server.senders.sorted { $0.key < $1.key }.map { index, sender in
+            let standby = world.network.machines[index].postgres
+            let replayed = standby.replayLeft > .zero ? standby.report().replayed : nil
+            return StandbyProgress(
+                name: sender.name, state: sender.isStreaming ? "streaming" : "catchup",
+                flushed: sender.flushed, replayed: replayed ?? sender.flushed, lagSeconds: nil, slot: sender.slot)
+        }
+        guard let notice = server.notice, world.now < notice.until else { return streams }
+        return streams + [.init(name: notice.name, state: "startup", flushed: nil, replayed: nil, lagSeconds: nil)]
     }
 
     private var state: PostgresReport.State {

@@ -16,7 +16,7 @@ enum SimulateCommand {
         --verbose     prints the whole trace (columns: docs/internals/simulator.md)
         --minutes M   simulated time of each run, 10 when left out
         --members N   founders of the cluster; from the seed when left out
-        --setup S     cluster, sites (two of them), clones or untouched (settings); from the seed when left out
+        --setup S     cluster, sites (two of them), clones or untouched; from the seed when left out
         --steps N     stops after this many events
         --minimise    shrinks a failing run, and prints the command for the smallest that still fails
         --without A,B leaves out these troubles, named as the trace and the options name them

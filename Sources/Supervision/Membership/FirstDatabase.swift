@@ -98,7 +98,7 @@ extension Rule {
             if let why = node.postgres.report?.unusable ?? node.jobs.failureText, node.isBootstrapLeader {
                 return .wait(why)
             }
-            if let why = node.sourceWait { return .wait(why) }
+            if let why = node.sourceStatus?.waitText { return .wait(why) }
             let who = node.document?.founding?.member.name ?? node.raft.leader?.name ?? "a leader"
             return .wait("waiting for \(who) to bootstrap the cluster")
         })

@@ -86,7 +86,7 @@ extension Node {
             return "waiting for \(offer) to report its status before cloning from it"
         }
         guard isSourceReachable, !hasCloneTurn || isWALRemoved else {
-            return sourceWait ?? "waiting for a primary to clone from"
+            return sourceStatus?.waitText ?? "waiting for a primary to clone from"
         }
         let others = (freshBeacon?.copiers ?? []).filter {
             $0 != me && isInPrimaryRegion($0) == isInPrimaryRegion(me)

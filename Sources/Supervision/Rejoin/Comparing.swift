@@ -56,7 +56,7 @@ extension Rule {
                 ? "its WAL can't be compared yet, because the upstream server has not reached this "
                     + "member's LSN on this timeline. The agent keeps retrying"
                 : "its WAL has not been compared with the upstream server's yet"
-            return .wait(node.sourceWait ?? failure ?? doubt)
+            return .wait(node.sourceStatus?.waitText ?? failure ?? doubt)
         })
 }
 

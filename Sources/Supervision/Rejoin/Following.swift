@@ -42,7 +42,7 @@ extension Rule {
         applies: { $0.postgres.report?.gate == .closed && (!$0.hasPrimaryBeacon || $0.awaitsWordToRefetch) },
         action: { node in
             .wait(
-                node.sourceWait
+                node.sourceStatus?.waitText
                     ?? "no heartbeat from \(node.document?.primary?.member.name ?? "the primary") yet")
         })
 
@@ -147,7 +147,7 @@ extension Rule {
             if node.postgres.report?.streaming != true, !node.isWorkingOffDelay {
                 let advice =
                     node.postgres.report?.unpromotable == nil ? FullDiskCloneState.fullDiskAdvice : ""
-                let wait = node.sourceWait ?? node.replay.replayText ?? "not streaming yet"
+                let wait = node.sourceStatus?.waitText ?? node.replay.replayText ?? "not streaming yet"
                 return .wait(node.health.hasFullDisk ? "its disk is full" + advice : wait)
             }
             return .wait(node.store.data.state == .joining ? "catching up" : nil)

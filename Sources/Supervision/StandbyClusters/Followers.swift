@@ -68,16 +68,39 @@ struct FollowerMonitor: Sendable {
     /// The most followers that the cluster document lists.
     static let limit = 16
 
-    /// The last time at which the local primary accepted clients; nil if it has not since the agent's start.
-    private(set) var servedAt: Instant?
+    /// The last time at which this agent knew of an open primary; nil if it has not since its start.
+    private var servedAt: Instant?
     /// The time since which the local primary has run after an outage, without having opened.
-    private(set) var waitingSince: Instant?
+    private var waitingSince: Instant?
+    /// The sorted followers that stream from the local primary now.
+    private(set) var streaming: [String] = []
     /// The last time at which each follower streamed from the local primary.
     private(set) var streamedAt: [String: Instant] = [:]
     /// The follower that has reported its promotion to this leader; nil if none has.
     private(set) var successor: String?
 
-    mutating func served(at now: Instant) { (servedAt, waitingSince) = (now, nil) }
+    /// Returns the follower that has taken over the writes; nil if none has, or if this cluster has been
+    /// demoted since.
+    func successor(in view: DocumentCache) -> String? {
+        view.refusesWrites ? nil : view.successorSite ?? successor
+    }
+
+    /// Returns whether a follower may have been promoted since this agent last knew of an open primary.
+    func isAfterOutage(in view: DocumentCache, lease: Duration, at now: Instant) -> Bool {
+        !view.followers.isEmpty && servedAt.map { now - $0 >= max(Self.shortestOutage, lease * 3) } ?? true
+    }
+
+    /// Returns what the local primary waits for after an outage. It is nil once each follower streams again,
+    /// or has had the time to report a promotion.
+    func awaited(in view: DocumentCache, at now: Instant) -> String? {
+        guard let waitingSince, now - waitingSince < Self.longestWait,
+            let silent = view.followers.first(where: { streamedAt[$0] == nil })
+        else { return nil }
+        return "waiting up to \(Self.longestWait.wholeSeconds) s for the standby cluster with the "
+            + "replication slot \(silent), which may have been promoted in the meantime"
+    }
+
+    mutating func served(at instant: Instant) { servedAt = max(servedAt ?? instant, instant) }
     mutating func wait(from now: Instant) { waitingSince = waitingSince ?? now }
 
     /// Takes note of the replication connections of the local primary.
@@ -85,13 +108,13 @@ struct FollowerMonitor: Sendable {
     /// - Parameter known: The followers that the cluster document lists. A notice from any other cluster is
     ///   ignored, because that cluster took over before this one last did.
     mutating func observe(_ connections: [StandbyProgress], known: [String], at now: Instant) {
-        for connection in connections where connection.flushed != nil {
-            guard let slot = connection.slot, StandbySource.isClusterSlot(slot) else { continue }
-            streamedAt[slot] = now
-        }
+        streaming = connections.compactMap { connection in
+            connection.slot.flatMap { connection.flushed != nil && StandbySource.isClusterSlot($0) ? $0 : nil }
+        }.sorted()
+        for slot in streaming { streamedAt[slot] = now }
         let promoted = known.first { slot in
-            connections.contains { $0.name == StandbySource.promotionNotice(ofSlot: slot) }
-                && streamedAt[slot] != now
+            !streaming.contains(slot)
+                && connections.contains { $0.name == StandbySource.promotionNotice(ofSlot: slot) }
         }
         successor = successor ?? promoted
     }
@@ -100,60 +123,45 @@ struct FollowerMonitor: Sendable {
     ///
     /// - Parameter known: The followers whose notice still counts.
     mutating func primaryEnded(known: [String]) {
-        if !streamedAt.isEmpty { streamedAt = [:] }
-        waitingSince = nil
+        (streaming, streamedAt, waitingSince) = ([], [:], nil)
         if let slot = successor, !known.contains(slot) { successor = nil }
     }
 }
 
 extension Node {
-    /// Whether a follower has taken over the writes, and this cluster has not been demoted yet.
-    var isSuperseded: Bool { (view.successorSite ?? followers.successor) != nil && !view.refusesWrites }
+    var isSuperseded: Bool { followers.successor(in: view) != nil }
 
     /// The reason why this cluster refuses clients, if a follower has taken over.
     var successorRefusal: String? {
-        guard isSuperseded, let slot = view.successorSite ?? followers.successor else { return nil }
-        return "this former primary site takes no writes, to prevent a split brain. Its standby cluster "
-            + "(replication slot \(slot)) was promoted. To follow that site, run `matriarch cluster demote`"
-    }
-
-    /// Whether a follower may have been promoted since this agent last knew of an open primary.
-    var mayBeSuperseded: Bool {
-        guard !view.followers.isEmpty else { return false }
-        let outage = max(FollowerMonitor.shortestOutage, raft.timings.lease * 3)
-        return ![followers.servedAt, peers.openBeacon?.at].contains { $0.map { now - $0 < outage } == true }
-    }
-
-    /// What the local primary waits for after an outage. It is nil once each follower streams again, or has
-    /// had the time to report a promotion.
-    var followerWait: String? {
-        guard let since = followers.waitingSince, now - since < FollowerMonitor.longestWait,
-            let silent = view.followers.first(where: { followers.streamedAt[$0] == nil })
-        else { return nil }
-        return "waiting up to \(FollowerMonitor.longestWait.wholeSeconds) s for the standby cluster with the "
-            + "replication slot \(silent), which may have been promoted in the meantime"
+        followers.successor(in: view).map {
+            "this former primary site takes no writes, to prevent a split brain. Its standby cluster "
+                + "(replication slot \($0)) was promoted. To follow that site, run `matriarch cluster demote`"
+        }
     }
 
     mutating func watchFollowers() {
-        if isOpen || writesUnderPreviousEpoch { followers.served(at: now) }
-        guard writesAsPrimary, let report = postgres.report else {
+        if let heard = isOpen || writesUnderPreviousEpoch ? now : peers.openBeacon?.at {
+            followers.served(at: heard)
+        }
+        guard writesAsPrimary, let report = postgres.report, let run = leadership?.primary else {
             return followers.primaryEnded(known: isLeader ? view.followers : [])
         }
         // A running switchover must end first. The follower repeats its notice to the next primary.
         followers.observe(report.standbys, known: switchover.isRunning ? [] : view.followers, at: now)
-        if mayBeSuperseded, leadership?.primary.isStoppedOnPurpose == false { followers.wait(from: now) }
+        if !run.isStoppedOnPurpose, followers.isAfterOutage(in: view, lease: raft.timings.lease, at: now) {
+            followers.wait(from: now)
+        }
     }
 
     /// The next update of the document's list of followers, with a message that describes it; nil if none is
     /// due.
     fileprivate var nextFollowers: (document: ClusterDocument, text: String)? {
         let known = view.followers
-        guard !known.isEmpty || !followers.streamedAt.isEmpty, var document,
+        guard !known.isEmpty || !followers.streaming.isEmpty, var document,
             let opened = leadership?.primary.openedAt
         else { return nil }
         func absence(of slot: String) -> Duration { now - (followers.streamedAt[slot] ?? opened) }
-        let streaming = followers.streamedAt.filter { $0.value == now }.keys
-        if known.count < FollowerMonitor.limit, let new = streaming.filter({ !known.contains($0) }).min() {
+        if known.count < FollowerMonitor.limit, let new = followers.streaming.first(where: { !known.contains($0) }) {
             document.followers = (known + [new]).sorted()
             return (document, "a standby cluster follows this cluster through the replication slot \(new)")
         }

@@ -278,12 +278,6 @@ extension Node {
         return status
     }
 
-    /// The message with which a waiting rule explains why no WAL arrives from the source; nil if no failure
-    /// is known.
-    var sourceWait: String? {
-        sourceStatus?.failure.map { "the source cluster can't be followed: \($0)" }
-    }
-
     /// Records the outcome of the probe of the source that was started at `begun` with the parameters `plan`.
     mutating func concludeSurvey(_ plan: SourceProbeRequest, _ outcome: PostgresOutcome, begun: Instant) {
         if plan.purpose == .partner { return handlePartnerProbeResult(plan, outcome) }

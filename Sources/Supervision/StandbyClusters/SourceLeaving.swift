@@ -64,6 +64,18 @@ extension Node {
         return CommandAnswer(verdict: .accepted, content: lines)
     }
 
+    /// Raises the alarm `commits-lost` for a forced promotion that keeps the source's WAL up to `end`.
+    private mutating func reportCommitsLeft(atSourceAfter end: WALPosition) {
+        let received = peers.trail.time(atOrBefore: end.lsn).map {
+            ", which arrived here \((now - $0).wholeSeconds + 1) s before this alarm"
+        }
+        alarms.reportLoss(
+            "this promotion may discard commits that the source acknowledged after WAL position \(end)"
+                + "\(received ?? ""). That WAL is in pg_wal at the source. `matriarch cluster demote` there "
+                + "moves it to <data_directory>.diverged",
+            after: end, on: me, at: now)
+    }
+
     /// Returns the document that ends the replication from `source` at the position `end`.
     ///
     /// - Parameter isProven: Whether the source is known to have written nothing after `end`.

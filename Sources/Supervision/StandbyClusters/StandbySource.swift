@@ -241,6 +241,9 @@ public struct SourceStatus: Hashable, Codable, Sendable {
     /// cloned. Otherwise nil.
     public var hasOtherSystem: Bool?
 
+    /// The message with which a waiting rule explains why no WAL arrives; nil if no failure is known.
+    var waitText: String? { failure.map { "the source cluster can't be followed: \($0)" } }
+
     private enum CodingKeys: String, CodingKey {
         case address, slot, streaming, failure
         case hasOtherSystem = "other_system"

@@ -56,8 +56,8 @@ extension Configuration {
         if bootstrapExpect != nil, !hasData, Files.exists(instance.restoredDirectory) {
             throw StartError(
                 "\(instance.restoredDirectory) is left from a `matriarch restore --new-cluster` that has not "
-                    + "succeeded, so this node would create an empty cluster. Run the restore again. If you do "
-                    + "want an empty cluster, remove that directory")
+                    + "succeeded, so this node would create an empty cluster. Run the restore again. If you "
+                    + "do want an empty cluster, remove that directory")
         }
         let files = [
             ("operator_password_file", operatorPassword == nil ? operatorPasswordFile : nil),

@@ -36,6 +36,35 @@ import Testing
         }
     }
 
+    @Test(.requiresPostgres) func anAbsentMembersSlotIsRenewedAtItsLimitAndAUsersSlotIsNot() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let a = try Instance("a")
+                try a.found()
+                let plan = SlotMaintenancePlan([PhysicalSlotTarget(slot: "matriarch_c", reached: nil)])
+                func place(_ slot: String) throws -> String? {
+                    try a.sql("select restart_lsn from pg_replication_slots where slot_name = '\(slot)'")
+                }
+                try a.perform(.tendSlots(plan))
+                _ = try a.sql("select pg_create_physical_replication_slot('mine', true)")
+                let before = (member: try #require(try place("matriarch_c")), user: try place("mine"))
+                _ = try a.sql("create table filler as select generate_series(1, 20000) n")
+                _ = try a.sql("checkpoint")
+                try a.perform(.tendSlots(plan))
+                #expect(try place("matriarch_c") == before.member)
+
+                let lowered = Array("matriarch.member_slot_limit = 1000\n".utf8)
+                _ = try Files.append(a.postgres.data("postgresql.auto.conf"), lowered)
+                _ = try a.sql("select pg_reload_conf()")
+                _ = try waitFor("it is renewed") {
+                    try a.perform(.tendSlots(plan))
+                    return try place("matriarch_c") != before.member ? true : nil
+                }
+                #expect(try place("mine") == before.user)
+            }
+        }
+    }
+
     // row 71
     @Test(.requiresPostgres) func aStandbyKeepsSlotsMovesThemAndMakesALostOneAgain() async {
         await #expect(processExitsWith: .success) {
@@ -72,23 +101,6 @@ import Testing
                     .tendSlots(
                         SlotMaintenancePlan([PhysicalSlotTarget(slot: "matriarch_a", reached: before)])))
                 #expect(try place("matriarch_a") == replayed)
-
-                // Under the agent's default, it is renewed at the members' limit, and a user's slot is not.
-                _ = try b.sql("select pg_create_physical_replication_slot('mine', true)")
-                let mine = try place("mine")
-                let managed = b.postgres.data("postgresql.auto.conf")
-                _ = try Files.append(managed, Array("matriarch.member_slot_limit = 1000\n".utf8))
-                _ = try b.sql("select pg_reload_conf()")
-                _ = try waitFor("it is renewed", within: .seconds(60)) {
-                    _ = try a.sql("insert into filler select generate_series(1, 200)")
-                    _ = try a.sql("checkpoint")
-                    try b.catchUp(with: a)
-                    _ = try b.sql("checkpoint")
-                    try b.perform(.tendSlots(SlotMaintenancePlan(goals)))
-                    return try place("matriarch_c") != before ? true : nil
-                }
-                #expect(try place("mine") == mine)
-                _ = try b.sql("select pg_drop_replication_slot('mine')")
 
                 // The slot of an owner that stays away loses its WAL at the limit, and does not stay lost.
                 _ = try b.sql("alter system set max_slot_wal_keep_size = '1MB'")

@@ -250,6 +250,25 @@ extension Node {
         record(.failed, .warning, "\(me) could not be promoted within \(waited) s")
     }
 
+    /// Raises the alarm `commits-lost` if this member's promotion at `position` may discard commits.
+    ///
+    /// - Parameter document: The cluster document before the promotion is reserved in it.
+    private mutating func reportCommitsLeft(after position: WALPosition, _ document: ClusterDocument) {
+        guard let promotion = leadership?.promotion, mayLoseCommits(after: position, document, promotion),
+            let former = document.primary?.member
+        else { return }
+        let known = position.lsn.behind(furthestKnown(position, document, promotion).lsn)
+        let period =
+            peers.trail.time(atOrBefore: position.lsn).map { "in the \((now - $0).wholeSeconds + 1) s" }
+            ?? "in a period of unknown length"
+        alarms.reportLoss(
+            "this failover \(known > 0 ? "discards at least \(known.byteSize) of WAL, with any" : "may discard") "
+                + "commits that \(former) acknowledged after WAL position \(position), \(period) before "
+                + "this alarm. That WAL is in pg_wal on \(former), and moves to <data_directory>.diverged "
+                + "when \(former) rejoins",
+            after: position, on: me, at: now)
+    }
+
     /// Writes the intent to promote to the state file, and proposes `document`, which reserves the new
     /// timeline for this member. Returns whether the document was proposed.
     mutating func reserveTimeline(by document: ClusterDocument) -> Bool {

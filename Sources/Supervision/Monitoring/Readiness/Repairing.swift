@@ -1,7 +1,8 @@
 import Consensus
 
 // This file repairs failed readiness checks automatically where it can. A standby restarts its Postgres, and
-// a primary switches over to another member, or restarts in place to keep its unlogged tables (protocol: Readiness).
+// a primary switches over to another member, or restarts in place to keep its unlogged tables
+// (protocol: Readiness).
 
 extension Rule {
     static let restartUnready = Rule(

@@ -24,7 +24,7 @@ extension Node {
 
     /// Whether the read port must refuse new sessions, because an unknown lag is within no limit.
     public func refusesReads(within maximumLag: UInt64) -> Bool {
-        maximumLag < Self.unlimitedLag && (isLagUnknown || isSuperseded)
+        maximumLag < Self.unlimitedLag && (isLagUnknown || followers.successor(in: view) != nil)
     }
 
     /// Returns the best standby for read-only sessions, or nil if no standby is healthy and within
