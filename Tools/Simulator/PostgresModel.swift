@@ -438,10 +438,13 @@ final class PostgresModel {
             let replayed = standby.replayLeft > .zero ? standby.report().replayed : nil
             return StandbyProgress(
                 name: sender.name, state: sender.isStreaming ? "streaming" : "catchup",
-                flushed: sender.flushed, replayed: replayed ?? sender.flushed, lagSeconds: nil, slot: sender.slot)
+                flushed: sender.flushed, replayed: replayed ?? sender.flushed, lagSeconds: nil,
+                slot: sender.slot)
         }
         guard let notice = server.notice, world.now < notice.until else { return streams }
-        return streams + [.init(name: notice.name, state: "startup", flushed: nil, replayed: nil, lagSeconds: nil)]
+        return streams + [
+            .init(name: notice.name, state: "startup", flushed: nil, replayed: nil, lagSeconds: nil)
+        ]
     }
 
     private var state: PostgresReport.State {

@@ -109,7 +109,9 @@ struct FollowerMonitor: Sendable {
     ///   ignored, because that cluster took over before this one last did.
     mutating func observe(_ connections: [StandbyProgress], known: [String], at now: Instant) {
         streaming = connections.compactMap { connection in
-            connection.slot.flatMap { connection.flushed != nil && StandbySource.isClusterSlot($0) ? $0 : nil }
+            connection.slot.flatMap {
+                connection.flushed != nil && StandbySource.isClusterSlot($0) ? $0 : nil
+            }
         }.sorted()
         for slot in streaming { streamedAt[slot] = now }
         let promoted = known.first { slot in
@@ -161,7 +163,9 @@ extension Node {
             let opened = leadership?.primary.openedAt
         else { return nil }
         func absence(of slot: String) -> Duration { now - (followers.streamedAt[slot] ?? opened) }
-        if known.count < FollowerMonitor.limit, let new = followers.streaming.first(where: { !known.contains($0) }) {
+        if known.count < FollowerMonitor.limit,
+            let new = followers.streaming.first(where: { !known.contains($0) })
+        {
             document.followers = (known + [new]).sorted()
             return (document, "a standby cluster follows this cluster through the replication slot \(new)")
         }
