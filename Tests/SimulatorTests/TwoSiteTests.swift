@@ -70,7 +70,7 @@ import Testing
             try untilFollowing(site)
         }
 
-        /// The first site shuts down cleanly, the second is promoted, and the first opens again out of its reach.
+        /// The first site shuts down cleanly, the second is promoted, and the first opens again, cut off.
         func split() throws {
             var isDown = false
             first.shutDown { isDown = true }

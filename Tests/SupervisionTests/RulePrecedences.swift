@@ -51,8 +51,8 @@ struct RulePrecedence: Sendable {
         .init(
             .awaitUpgrade, before: .startFrozen, otherwise: "Postgres starts while its files are converted"),
         .init(
-            .unfollowedSource, before: .reopen, otherwise: "a primary opens beside the one at another site"),
-        .init(.superseded, before: .reopen, otherwise: "a primary opens beside its promoted standby cluster"),
+            .unfollowedSource, before: .resume, otherwise: "a primary goes on beside the one at another site"),
+        .init(.superseded, before: .spentEpoch, otherwise: "a closed cluster holds needless elections"),
         .init(.recordSuccessor, before: .superseded, otherwise: "a reboot opens the former source again"),
         .init(.stopForSuccessor, before: .superseded, otherwise: "the former source's primary keeps running"),
         .init(.arm, before: .awaitLease, otherwise: "the guard is never armed"),

@@ -6,7 +6,7 @@ internal import Lab
 struct LayoutRound: Round {
     enum Layout: String, CaseIterable {
         case one, two, witness, three, adopted, restored, sites
-        /// Three data nodes, of which one can't run Postgres.
+        /// Three data nodes, of which one votes but can't be cloned.
         case incomplete
     }
 
@@ -39,7 +39,9 @@ struct LayoutRound: Round {
         ground.members = cluster.nodes + cluster.spares
         try arrange(cluster)
         for node in ground.members { try node.start() }
-        try Writer.prepare(try ground.primary().entrance)
+        let first = try ground.primary()
+        if layout == .incomplete { for node in [first, ground.others(than: first)[0]] { try node.heal() } }
+        try Writer.prepare(first.entrance)
         let writer = Writer(through: ground.members.map(\.entrance))
         try writer.start()
         defer { writer.stop() }
@@ -48,10 +50,19 @@ struct LayoutRound: Round {
             let serving = (try? ground.primary().view())?.members.count { $0.role == "replica" && $0.serving }
             return writer.count > 20 && serving ?? 0 >= (isYoung ? min(standbys, 1) : standbys)
         }
+        if !isYoung, ground.members.count == 3 { try awaitProtection(ground, by: standbys) }
         try losePrimary(ground, writer)
         writer.stop()
         try expectNothingLost(by: writer, at: try ground.primary())
         ground.say("the primary has the \(writer.count) acknowledged rows")
+    }
+
+    /// Gives the cluster the time to count its standbys. A cluster that does not is troubled all the same.
+    private func awaitProtection(_ ground: DrillGround, by standbys: Int) throws {
+        _ = try ground.happens(within: .seconds(20)) {
+            guard let view = try? ground.primary().view() else { return false }
+            return view.synchronous.standbys.count == standbys && view.members.allSatisfy(\.voter)
+        }
     }
 
     private func losePrimary(_ ground: DrillGround, _ writer: Writer) throws {
@@ -61,7 +72,9 @@ struct LayoutRound: Round {
         let before = writer.count
         _ = try ground.happens(within: .milliseconds(1500)) { writer.count > before + 50 }
         try primary.losePower()
-        let isReplaced = try ground.happens(within: .seconds(12)) { ground.writablePrimary != nil }
+        let isOwed = !isYoung && [.witness, .three, .adopted, .restored].contains(layout)
+        let isReplaced = try ground.happens(within: .seconds(isOwed ? 60 : 12)) { ground.writablePrimary != nil }
+        if isOwed, !isReplaced { throw LabError("no member has taken over from \(primary.name)") }
         ground.say("\(primary.name) is lost, and \(isReplaced ? "another member" : "nobody") takes over")
         try primary.heal()
         try primary.returnPower()
@@ -83,7 +96,7 @@ struct LayoutRound: Round {
         switch layout {
         case .one, .two, .three, .sites: break
         case .witness: try last.configure(["node_kind": "witness"])
-        case .incomplete: try shell("mkdir -m 700 data && echo 9.6 > data/PG_VERSION", on: last)
+        case .incomplete: for node in cluster.nodes { try node.cut(.replication) }
         case .adopted:
             try shell(
                 "\(first.postgresBin)/initdb -k -U postgres -A scram-sha-256 --auth-local peer "

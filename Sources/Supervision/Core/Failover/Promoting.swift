@@ -261,11 +261,11 @@ extension Node {
         let period =
             peers.trail.time(atOrBefore: position.lsn).map { "in the \((now - $0).wholeSeconds + 1) s" }
             ?? "in a period of unknown length"
+        let loses = known > 0 ? "discards at least \(known.byteSize) of WAL, with any" : "may discard"
         alarms.reportLoss(
-            "this failover \(known > 0 ? "discards at least \(known.byteSize) of WAL, with any" : "may discard") "
-                + "commits that \(former) acknowledged after WAL position \(position), \(period) before "
-                + "this alarm. That WAL is in pg_wal on \(former), and moves to <data_directory>.diverged "
-                + "when \(former) rejoins",
+            "this failover \(loses) commits that \(former) acknowledged after WAL position \(position), "
+                + "\(period) before this alarm. That WAL is in pg_wal on \(former), and moves to "
+                + "<data_directory>.diverged when \(former) rejoins",
             after: position, on: me, at: now)
     }
 
