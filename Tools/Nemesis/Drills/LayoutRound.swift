@@ -73,7 +73,9 @@ struct LayoutRound: Round {
         _ = try ground.happens(within: .milliseconds(1500)) { writer.count > before + 50 }
         try primary.losePower()
         let isOwed = !isYoung && [.witness, .three, .adopted, .restored].contains(layout)
-        let isReplaced = try ground.happens(within: .seconds(isOwed ? 60 : 12)) { ground.writablePrimary != nil }
+        let isReplaced = try ground.happens(within: .seconds(isOwed ? 60 : 12)) {
+            ground.writablePrimary != nil
+        }
         if isOwed, !isReplaced { throw LabError("no member has taken over from \(primary.name)") }
         ground.say("\(primary.name) is lost, and \(isReplaced ? "another member" : "nobody") takes over")
         try primary.heal()
