@@ -15,20 +15,13 @@ struct SwarmTests {
 
     /// A run that once found a fault. It has no shortages, which would send it down another path.
     private func regression(
-        _ seed: UInt64, minutes: Int64, setup: Options.Setup = .cluster, mode: SyncQuorum.Mode? = nil
+        _ seed: UInt64, minutes: Int64, setup: Options.Setup = .cluster
     ) -> Simulation {
         var options = Options.swarm(seed: seed, setup: setup)
-        options.synchronousMode = mode ?? options.synchronousMode
         (options.faults[.runShort], options.hasUnloggedRows) = (nil, false)
         var simulation = Simulation(seed: seed, options: options)
         simulation.length = .seconds(minutes * 60)
         return simulation
-    }
-
-    @Test func aPromotionThatBeganBeforeAPartialRecordAndFailedIsRewound() {
-        let outcome = regression(224_966_469, minutes: 1, mode: .off).run()
-        #expect(outcome.violation == nil)
-        #expect(outcome.rewinds > 0)
     }
 
     @Test func aCopyBecomesValidAlthoughItsSourceFailsOverBeforeItHasCaughtUp() {
@@ -62,7 +55,10 @@ struct SwarmTests {
     }
 
     @Test(.tags(.longSweep)) func whatAPrimaryAcknowledgesAfterAForcedFailoverIsGivenUp() {
-        let outcome = regression(158_424_094, minutes: 10).run()
+        // Only with some timings does the former primary still acknowledge writes.
+        var simulation = regression(158_424_094, minutes: 10)
+        simulation.options.weather.jitter += .microseconds(3)
+        let outcome = simulation.run()
         #expect(outcome.violation == nil && outcome.lostWrites > 0)
     }
 

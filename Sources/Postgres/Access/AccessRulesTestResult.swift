@@ -105,6 +105,8 @@ extension PostgresInstance {
     }
 
     private func reachWarnings(_ client: ParsedAccessRules, _ members: [String]) -> [AccessError] {
+        // Rules can't shut another machine out of a server that listens only on a loopback address.
+        if SocketAddress(host: listenAddresses, port: 0)?.isLoopback == true { return [] }
         do {
             let matcher = try AccessMatcher(self, until: .after(.seconds(2)))
             func isShutOut(_ user: String?) throws -> Bool {
