@@ -182,7 +182,7 @@ public enum SpecialHoldReason: String {
     case patient = "PostgreSQL is being upgraded"
     /// Clients are refused at once, because waiting would not bring them a primary.
     case lasting = "this standby cluster takes no writes until `matriarch cluster promote`"
-    /// Clients of the read port are refused at once, so that their drivers try the next host.
+    /// Clients of the read port are disconnected and refused at once, so that they try the next host.
     case unknownLag = "this node has lost contact with the primary, so its replication lag is unknown"
 
     /// Whether clients are refused at once if a directive gives `reason`.

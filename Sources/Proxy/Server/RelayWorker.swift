@@ -152,7 +152,7 @@ final class RelayWorker: @unchecked Sendable {
         let old = directive
         directive = new
         if case .route(let route) = new { newestRoute = route }
-        if old.target != new.target {
+        if old.target != new.target || old != new && isLagUnknown {
             (isFailing, lastConnectError) = (false, "")
             leaveOtherTargets()
         }
@@ -170,18 +170,20 @@ final class RelayWorker: @unchecked Sendable {
         if isRefusing || !isFailing && new.target(forNewSessionsAt: BootClock.now()) != nil { wakeAll() }
     }
 
+    private var isLagUnknown: Bool { directive == .hold(reason: SpecialHoldReason.unknownLag.rawValue) }
+
     /// Disconnects the sessions whose server is not the target of the current directive. A session on the
-    /// read port is left alone once its server has replied.
+    /// read port is left alone once its server has replied, unless the age of its data has become unknown.
     private func leaveOtherTargets() {
         var count = 0
         for session in Array(sessions.values)
-        where purpose == .writes || session.stage == .greeting && session.arrival == nil {
+        where purpose == .writes || isLagUnknown || session.stage == .greeting && session.arrival == nil {
             if let target = session.target, target != directive.target, session.leaveTarget() { count += 1 }
         }
         if count > 0 {
             let destination = directive.target.map { "\($0.address) term \($0.epoch)" } ?? "nowhere"
             Log.notice(
-                "sessions terminated: the primary changed", [("count", "\(count)"), ("now", destination)])
+                "sessions terminated: " + (isLagUnknown ? "the lag is unknown" : "the primary changed"), [("count", "\(count)"), ("now", destination)])
         }
     }
 

@@ -94,13 +94,15 @@ extension RealPostgres {
             try Arena.trial { cluster, _ in
                 let standby = cluster.others(than: try cluster.primary())[0]
                 try standby.cut(.everything)
-                #expect(try standby.value("select pg_is_in_recovery()", at: standby.readers) == "t")
+                let pooled = try Session(standby.readers, within: .seconds(10))
+                #expect(try pooled.value("select pg_is_in_recovery()") == "t")
                 try cluster.until("the read port refuses", within: .seconds(90)) {
                     do { _ = try standby.value("select 1", at: standby.readers) } catch {
                         return "\(error)".contains("replication lag is unknown")
                     }
                     return false
                 }
+                #expect(throws: SessionError.self) { try pooled.value("select 1") }
                 try cluster.until("the lag check fails") {
                     try standby.get("/replica?lag=16MB").status == 503
                 }
