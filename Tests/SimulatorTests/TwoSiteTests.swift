@@ -233,6 +233,8 @@ import Testing
         try sites.until(within: .seconds(7)) { sites.first.openPrimary == nil }
         sites.expectClosed(sites.first)
         #expect(!sites.first.machines.contains { $0.postgres.isWritable })
+        #expect(sites.first.hasProblem(.commitsLost, naming: "pg_wal"))
+        try sites.order(.forceFailover(target: nil, nil), at: sites.first, expecting: .refused)
     }
 
     @Test func anOrdinaryFailoverDoesNotWaitForASilentFollower() throws {
@@ -242,13 +244,14 @@ import Testing
         try sites.until(within: .seconds(8)) { sites.first.openPrimary != nil }
     }
 
-    @Test func aCopyLeavesItsSourceOpenAndRaisesNoAlarm() throws {
+    @Test(arguments: [false, true]) func aCopyLeavesItsSourceOpenAndRaisesNoAlarm(_ isAfterDrill: Bool) throws {
         let sites = try Sites()
+        if isAfterDrill { for site in [sites.first, sites.second] { try sites.move(from: site) } }
         try sites.order(.promoteCluster(dryRun: false, force: false, asCopy: true), at: sites.second)
         try sites.until { sites.second.openPrimary != nil }
-        let address = try #require(sites.first.openPrimary).address
-        let hasNoticed = sites.first.run(until: sites.first.now + .seconds(60)) {
-            sites.first.openPrimary == nil || sites.second.hasProblem(.splitBrain, naming: address)
+        let hasNoticed = sites.first.run(until: sites.first.now + .seconds(30)) {
+            sites.first.openPrimary == nil
+                || [sites.first, sites.second].contains { $0.hasProblem(.splitBrain, naming: "") }
         }
         #expect(!hasNoticed && !sites.second.hasProblem(.commitsLost, naming: "WAL"))
     }

@@ -74,6 +74,12 @@ public struct Restore {
         try? Files.readText("\(directory)/\(workName)/copied")
     }
 
+    /// Returns whether `directory` holds the files of a restore that was killed while it copied its backup.
+    /// Such a restore can't be continued.
+    public static func wasKilledEarly(in directory: String) -> Bool {
+        Files.isDirectory("\(directory)/\(workName)") && !Files.exists("\(directory)/\(workName)/copied")
+    }
+
     /// Runs the restore. The call blocks, and leaves no process running. If it fails, the files written so
     /// far are kept, and the next call continues from there.
     ///

@@ -16,14 +16,13 @@ public struct RestoreDestination {
         return part
     }
 
-    /// Throws unless the directory is missing, is empty, or holds an unfinished restore that can be
-    /// continued.
+    /// Throws unless the directory is missing, is empty, or holds an unfinished restore.
     public func checkEmpty() throws {
         guard !path.utf8.contains(where: { $0 < 0x20 }) else {
             throw BackupError("the directory's name has a line break or a control character")
         }
         guard Files.isDirectory(existingPart) else { throw BackupError("\(existingPart) is not a directory") }
-        guard existingPart == path, Restore.unfinished(in: path) == nil,
+        guard existingPart == path, Restore.unfinished(in: path) == nil, !Restore.wasKilledEarly(in: path),
             try Files.list(path).contains(where: { $0 != "lost+found" })
         else { return }
         throw BackupError("\(path) is not empty: a restore needs a new or an empty directory")

@@ -184,6 +184,8 @@ public enum SpecialHoldReason: String {
     case lasting = "this standby cluster takes no writes until `matriarch cluster promote`"
     /// Clients of the read port are disconnected and refused at once, so that they try the next host.
     case unknownLag = "this node has lost contact with the primary, so its replication lag is unknown"
+    /// As `unknownLag`, on both ports.
+    case superseded = "this former primary site takes no writes or reads, because another site has taken over"
 
     /// Whether clients are refused at once if a directive gives `reason`.
     static func refusesAtOnce(_ reason: String) -> Bool {

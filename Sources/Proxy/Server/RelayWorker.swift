@@ -170,7 +170,9 @@ final class RelayWorker: @unchecked Sendable {
         if isRefusing || !isFailing && new.target(forNewSessionsAt: BootClock.now()) != nil { wakeAll() }
     }
 
-    private var isLagUnknown: Bool { directive == .hold(reason: SpecialHoldReason.unknownLag.rawValue) }
+    private var isLagUnknown: Bool {
+        [SpecialHoldReason.unknownLag, .superseded].contains { directive == .hold(reason: $0.rawValue) }
+    }
 
     /// Disconnects the sessions whose server is not the target of the current directive. A session on the
     /// read port is left alone once its server has replied, unless the age of its data has become unknown.
@@ -183,7 +185,7 @@ final class RelayWorker: @unchecked Sendable {
         if count > 0 {
             let destination = directive.target.map { "\($0.address) term \($0.epoch)" } ?? "nowhere"
             Log.notice(
-                "sessions terminated: " + (isLagUnknown ? "the lag is unknown" : "the primary changed"), [("count", "\(count)"), ("now", destination)])
+                "sessions terminated: " + (isLagUnknown ? directive.holdReason(at: BootClock.now()) : "the primary changed"), [("count", "\(count)"), ("now", destination)])
         }
     }
 

@@ -184,6 +184,14 @@ extension Node {
         guard var document, let slot = followers.successor else { return false }
         (document.successorSite, document.scheduled) = (slot, [])
         record(.fenced, .warning, successorRefusal ?? "")
+        if let opened = leadership?.primary.openedAt {
+            alarms.reportLoss(
+                "this primary has accepted writes for the \((now - opened).wholeSeconds + 1) s before this "
+                    + "alarm. The promoted site lacks those that were made after it stopped following. "
+                    + "Their WAL is in pg_wal on \(me), until `matriarch cluster demote` moves it to "
+                    + "<data_directory>.diverged",
+                in: raft.term, on: me, at: now)
+        }
         return propose(document, "")
     }
 
@@ -203,6 +211,10 @@ extension Node {
         let lines: [CommandOutputLine] = [.warning(risk), .plain("this cluster will accept writes again")]
         if !dryRun {
             record(.clusterPromoted, .warning, "an operator has reopened this cluster, although \(risk)")
+            alarms.reportLoss(
+                "this cluster was reopened without the commits that the other site has acknowledged since "
+                    + "its promotion. Their WAL is in pg_wal at that site",
+                in: raft.term + 1, on: me, at: now)
             stepRaft(.propose(document.forgettingSuccessor()))
         }
         return CommandAnswer(verdict: .accepted, content: lines)

@@ -83,12 +83,18 @@ extension Node {
         // The partner's host name may have been pointed at this cluster, for example after a migration. This
         // cluster's own primary must not be mistaken for a second primary.
         let isOther = !found.isOwnPrimary(askedBy: plan) && found.failure == nil
-        let server = found.server.flatMap { systems.contains($0.systemIdentifier) && isOther ? $0 : nil }
+        var server = found.server.flatMap { systems.contains($0.systemIdentifier) && isOther ? $0 : nil }
         if server == nil, let doubt = found.doubts.first, isOpen, !partner.isUnanswered {
             record(
                 .note, .notice,
                 "\(me) can't tell whether the other site accepts writes (\(doubt)). This regular "
                     + "check detects a split brain between two sites, and will be repeated")
+        }
+        // A primary that descends from this cluster's own is a promoted follower. That is no lasting split
+        // brain: its notice closes this cluster, unless it is a copy for a test.
+        let own = document.activeLineages.filter { $0.epoch > 0 }.map(\.timeline)
+        if !view.followers.isEmpty, server?.forks.contains(where: { own.contains($0.parent) }) == true {
+            server?.isPrimary = false
         }
         partner.asked(finding: server, isSure: outcome.result == .done && found.doubts.isEmpty, at: now)
         let follows = server.map { !$0.isPrimary && $0.position.timeline == plan.own?.timeline } == true

@@ -73,7 +73,7 @@ extension Node {
             "this promotion may discard commits that the source acknowledged after WAL position \(end)"
                 + "\(received ?? ""). That WAL is in pg_wal at the source. `matriarch cluster demote` there "
                 + "moves it to <data_directory>.diverged",
-            after: end, on: me, at: now)
+            in: raft.term, on: me, at: now)
     }
 
     /// Returns the document that ends the replication from `source` at the position `end`.
@@ -98,11 +98,10 @@ extension Node {
         -> [String]
     {
         let copy =
-            "the source cluster stays open, and this copy receives none of its further writes"
+            "the source cluster is not told to close, and this copy receives none of its further writes"
             + (document.backup == nil
                 ? ""
-                : ". Backups are turned off here, since the source may use the same "
-                    + "repository")
+                : ". Backups are turned off here, since the source may use the same repository")
         return [
             "this cluster stops following the source cluster at WAL position \(end). A member "
                 + "that has all WAL up to that position becomes the primary",

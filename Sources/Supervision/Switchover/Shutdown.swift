@@ -61,8 +61,9 @@ extension Rule {
 extension Node {
     var isStopping: Bool { requests.stoppingSince != nil || view.isReleased }
 
-    /// Whether this member is the primary, and a stop of its agent may begin with a switchover.
-    public var handsOverAtStop: Bool { isOpen && !isPaused && document?.hasData(besides: me) == true }
+    /// Whether this member is a primary whose unlogged tables do not survive a stop of its agent. Even
+    /// without a switchover, a primary that has standbys starts again as a standby, which empties them.
+    public var losesUnloggedRowsAtStop: Bool { isOpen && document?.hasData(besides: me) == true }
 
     mutating func beginShutdown() -> CommandAnswer {
         let isRepeated = isStopping

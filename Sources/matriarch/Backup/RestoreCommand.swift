@@ -49,7 +49,7 @@ struct RestoreCommand: Subcommand {
     /// - Returns: A line to append to the error; empty if this node could not create a cluster anyway.
     private func barEmptyCluster() -> String {
         guard invocation.has(.newCluster), !invocation.has(.dryRun), configuration.nodeKind == .data,
-            case .success = Result(catching: checkNodeIsEmpty)
+            configuration.bootstrapExpect != nil, case .success = Result(catching: checkNodeIsEmpty)
         else { return "" }
         let destination = RestoreDestination(instance.restoredDirectory)
         do {
@@ -103,6 +103,12 @@ struct RestoreCommand: Subcommand {
     private func check(_ request: RestoreRequest, _ destination: RestoreDestination) throws {
         guard let port = request.copy?.port else {
             try checkNodeIsEmpty()
+            guard configuration.bootstrapExpect == 1 else {
+                let advice =
+                    "set bootstrap_expect = 1 here, because the new cluster starts on this node "
+                    + "alone. The other nodes join later"
+                throw Problem(description: advice, code: .configuration)
+            }
             return try destination.checkEmpty()
         }
         try destination.checkApart(from: instance, and: [configuration.stateDirectory])
@@ -129,12 +135,6 @@ struct RestoreCommand: Subcommand {
         }
         for directory in [configuration.dataDirectory, configuration.dataDirectory + ".adopted"] {
             try RestoreDestination(directory).checkEmpty()
-        }
-        guard configuration.bootstrapExpect == 1 else {
-            let advice =
-                "set bootstrap_expect = 1 here, because the new cluster starts on this node "
-                + "alone. The other nodes join later"
-            throw Problem(description: advice, code: .configuration)
         }
     }
 

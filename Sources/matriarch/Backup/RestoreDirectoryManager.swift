@@ -60,7 +60,10 @@ struct RestoreDirectoryManager {
         // The lock prevents a concurrent restore into the same directory from removing this restore's files.
         let lock = Files.isDirectory(path) ? try Files.lockDirectory(path) : nil
         defer { withExtendedLifetime(lock) {} }
-        if lock != nil { try destination.checkEmpty() }
+        if lock != nil {
+            try destination.checkEmpty()
+            if Restore.wasKilledEarly(in: path) { try Restore.empty(path) }
+        }
         var callOff: String?
         do {
             guard lock != nil else {

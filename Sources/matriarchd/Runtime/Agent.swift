@@ -220,13 +220,13 @@ final class Agent {
     }
 
     /// Begins a planned stop. The configuration on disk is checked first, so that the other members learn
-    /// whether this agent will be able to start again. A primary that hands over records which unlogged
-    /// tables that empties.
+    /// whether this agent will be able to start again. A primary records which unlogged tables
+    /// the stop empties.
     func stop() {
         let begin = { [unowned self] in
-            guard local.node.handsOverAtStop else { return request(.stop) { _ in } }
+            guard local.node.losesUnloggedRowsAtStop else { return request(.stop) { _ in } }
             helpers.inquiries.unloggedLosses(tries: 1) { [unowned self] losses in
-                losses.forEach(helpers.switchovers.tellLoss)
+                for loss in losses { tell(.note, .warning, "this stop acts like a switchover, and \(loss)") }
                 request(.stop) { _ in }
             }
         }

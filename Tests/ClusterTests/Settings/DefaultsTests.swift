@@ -64,7 +64,12 @@ extension RealPostgres {
             try node.start()
             #expect(try !node.waitForAgent(within: Arena.timeout).isSuccess)
             #expect(node.log().contains("would create an empty cluster"))
-            #expect(rmdir(node.dataDirectory + ".restored") == 0)
+            // A restore that was killed while it copied does not stand in the way of the next.
+            let work = node.dataDirectory + ".restored/matriarch.restoring"
+            try cluster.machine.makeDirectory(work)
+            let again = try node.command("restore", "--latest", "--new-cluster", "--repository", "/nowhere")
+            #expect(again.error == failed.error)
+            try Files.removeTree(node.dataDirectory + ".restored")
             try node.start()
             try cluster.until(.writable, within: Arena.timeout)
         }

@@ -21,7 +21,7 @@ struct DurabilityChecker: Checker {
     private var rolledBackEnds: [Int: LSN] = [:]
     /// The newest term in which `commits-lost` was raised.
     private var lossToldIn: Term = 0
-    /// Whether the cluster has ever been in mode `off`, had an override, or followed a source.
+    /// Whether the cluster has ever been in mode `off`, had an override, followed a source, or been superseded.
     private var hasPermittedLoss = false
 
     mutating func observe(_ seen: Observation, in world: World) -> String? {
@@ -57,6 +57,7 @@ struct DurabilityChecker: Checker {
             if let document = state.hard.accepted?.document, !hasPermittedLoss {
                 hasPermittedLoss =
                     document.durability.mode == .off || !document.overrides.isEmpty || document.source != nil
+ || document.successorSite != nil
             }
             guard let primary = world.newestCommitted?.document.primary?.member else { return nil }
             return primary == machine.id ? judgeRules(of: machine, world) : nil

@@ -118,6 +118,7 @@ extension Node {
                 + "`matriarch switchover`"
             return .refused(reason)
         }
+        if let promotionBan { return .refused(promotionBan) }
         if isPaused {
             let reason = "the cluster is paused: no member is promoted until you run `matriarch resume`"
             return .refused(reason)

@@ -266,7 +266,7 @@ extension Node {
             "this failover \(loses) commits that \(former) acknowledged after WAL position \(position), "
                 + "\(period) before this alarm. That WAL is in pg_wal on \(former), and moves to "
                 + "<data_directory>.diverged when \(former) rejoins",
-            after: position, on: me, at: now)
+            in: raft.term, on: me, at: now)
     }
 
     /// Writes the intent to promote to the state file, and proposes `document`, which reserves the new
