@@ -244,7 +244,8 @@ import Testing
         try sites.until(within: .seconds(8)) { sites.first.openPrimary != nil }
     }
 
-    @Test(arguments: [false, true]) func aCopyLeavesItsSourceOpenAndRaisesNoAlarm(_ isAfterDrill: Bool) throws {
+    @Test(arguments: [false, true]) func aCopyLeavesItsSourceOpenAndRaisesNoAlarm(_ isAfterDrill: Bool) throws
+    {
         let sites = try Sites()
         if isAfterDrill { for site in [sites.first, sites.second] { try sites.move(from: site) } }
         try sites.order(.promoteCluster(dryRun: false, force: false, asCopy: true), at: sites.second)

@@ -185,7 +185,9 @@ final class RelayWorker: @unchecked Sendable {
         if count > 0 {
             let destination = directive.target.map { "\($0.address) term \($0.epoch)" } ?? "nowhere"
             Log.notice(
-                "sessions terminated: " + (isLagUnknown ? directive.holdReason(at: BootClock.now()) : "the primary changed"), [("count", "\(count)"), ("now", destination)])
+                "sessions terminated: "
+                    + (isLagUnknown ? directive.holdReason(at: BootClock.now()) : "the primary changed"),
+                [("count", "\(count)"), ("now", destination)])
         }
     }
 

@@ -205,7 +205,9 @@ final class ProxyLink {
     }
 
     private func order(_ route: Route, for purpose: ProxyPurpose) -> ProxyDirective? {
-        if document?.successorSite != nil, document?.refusesWrites == false, purpose == .writes || refusesReads {
+        if document?.successorSite != nil, document?.refusesWrites == false,
+            purpose == .writes || refusesReads
+        {
             return .hold(reason: SpecialHoldReason.superseded.rawValue)
         }
         if purpose == .reads, refusesReads { return .hold(reason: SpecialHoldReason.unknownLag.rawValue) }

@@ -57,7 +57,7 @@ struct DurabilityChecker: Checker {
             if let document = state.hard.accepted?.document, !hasPermittedLoss {
                 hasPermittedLoss =
                     document.durability.mode == .off || !document.overrides.isEmpty || document.source != nil
- || document.successorSite != nil
+                    || document.successorSite != nil
             }
             guard let primary = world.newestCommitted?.document.primary?.member else { return nil }
             return primary == machine.id ? judgeRules(of: machine, world) : nil
