@@ -51,7 +51,7 @@ struct RulePrecedence: Sendable {
         .init(
             .awaitUpgrade, before: .startFrozen, otherwise: "Postgres starts while its files are converted"),
         .init(
-            .unfollowedSource, before: .resume, otherwise: "a primary goes on beside the one at another site"),
+            .unfollowedSource, before: .resume, otherwise: "a primary goes on beside that of another site"),
         .init(.superseded, before: .spentEpoch, otherwise: "a closed cluster holds needless elections"),
         .init(.recordSuccessor, before: .superseded, otherwise: "a reboot opens the former source again"),
         .init(.stopForSuccessor, before: .superseded, otherwise: "the former source's primary keeps running"),

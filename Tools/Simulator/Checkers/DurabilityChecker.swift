@@ -21,7 +21,7 @@ struct DurabilityChecker: Checker {
     private var rolledBackEnds: [Int: LSN] = [:]
     /// The newest term in which `commits-lost` was raised.
     private var lossToldIn: Term = 0
-    /// Whether the cluster has ever been in mode `off`, had an override, followed a source, or been superseded.
+    /// Whether the cluster has ever had mode `off`, an override, a source or a successor site.
     private var hasPermittedLoss = false
 
     mutating func observe(_ seen: Observation, in world: World) -> String? {
