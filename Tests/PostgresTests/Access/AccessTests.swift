@@ -237,8 +237,11 @@ import Testing
         await #expect(processExitsWith: .success) {
             onRealPostgres {
                 let a = try AccessTests.server()
+                // A trial opens no port.
+                var reachable = a.postgres
+                reachable.listenAddresses = "*"
                 func trial(_ rules: String, ident: String = "") throws -> AccessRulesTestResult {
-                    a.postgres.trial(of: try .checked(rules: rules, ident: ident), isPooled: true)
+                    reachable.trial(of: try .checked(rules: rules, ident: ident), isPooled: true)
                 }
                 let good = "host all all all md5\n"
                 #expect(try trial(good) == AccessRulesTestResult())
@@ -254,7 +257,9 @@ import Testing
                 #expect(a.refusal(of: "bob", "b") == "" && a.refusal(of: "old", "o") != "")
                 let initial = try AccessProposal(
                     rulesPath: a.postgres.data("pg_hba.conf"), identPath: a.postgres.data("pg_ident.conf"))
-                let warned = a.postgres.trial(of: try initial.policy(after: nil), isPooled: true)
+                let warned = reachable.trial(of: try initial.policy(after: nil), isPooled: true)
+                let local = a.postgres.trial(of: try initial.policy(after: nil), isPooled: false)
+                #expect(!"\(local)".contains("anybody"))
                 #expect(
                     warned.refusal == nil && "\(warned)".contains("anybody")
                         && "\(warned)".contains("pooler"))
