@@ -76,8 +76,8 @@ public struct Restore {
 
     /// Returns whether `directory` holds the files of a restore that was killed while it copied its backup.
     /// Such a restore can't be continued.
-    public static func wasKilledEarly(in directory: String) -> Bool {
-        Files.isDirectory("\(directory)/\(workName)") && !Files.exists("\(directory)/\(workName)/copied")
+    public static func wasKilledEarly(in directory: String) throws -> Bool {
+        try Files.isPresent("\(directory)/\(workName)/copying")
     }
 
     /// Runs the restore. The call blocks, and leaves no process running. If it fails, the files written so
@@ -91,9 +91,11 @@ public struct Restore {
     ) throws -> Outcome {
         if Self.unfinished(in: instance.dataDirectory) == nil {
             try Files.makeDirectory(workDirectory)
+            try Files.replaceDurably(workDirectory + "/copying", Array(name.utf8))
             try copyBackup(isWanted, onProgress)
             if purpose != .cluster { try RestoredCopy(instance).dropAgentSettings() }
-            try Files.replaceDurably(workDirectory + "/copied", Array(name.utf8))
+            try Files.move(workDirectory + "/copying", to: workDirectory + "/copied")
+            try Files.syncDirectory(workDirectory)
         }
         let settings = RestoredSettingsAdjuster(instance: instance)
         // The notes are collected in a file, so that settings which an earlier, failed run changed are

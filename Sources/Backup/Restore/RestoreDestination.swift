@@ -22,7 +22,8 @@ public struct RestoreDestination {
             throw BackupError("the directory's name has a line break or a control character")
         }
         guard Files.isDirectory(existingPart) else { throw BackupError("\(existingPart) is not a directory") }
-        guard existingPart == path, Restore.unfinished(in: path) == nil, !Restore.wasKilledEarly(in: path),
+        guard existingPart == path, Restore.unfinished(in: path) == nil,
+            try !Restore.wasKilledEarly(in: path),
             try Files.list(path).contains(where: { $0 != "lost+found" })
         else { return }
         throw BackupError("\(path) is not empty: a restore needs a new or an empty directory")

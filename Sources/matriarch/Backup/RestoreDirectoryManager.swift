@@ -62,7 +62,7 @@ struct RestoreDirectoryManager {
         defer { withExtendedLifetime(lock) {} }
         if lock != nil {
             try destination.checkEmpty()
-            if Restore.wasKilledEarly(in: path) { try Restore.empty(path) }
+            if try Restore.wasKilledEarly(in: path) { try Restore.empty(path) }
         }
         var callOff: String?
         do {

@@ -67,6 +67,7 @@ extension RealPostgres {
             // A restore that was killed while it copied does not stand in the way of the next.
             let work = node.dataDirectory + ".restored/matriarch.restoring"
             try cluster.machine.makeDirectory(work)
+            try cluster.machine.write("", to: work + "/copying")
             let again = try node.command("restore", "--latest", "--new-cluster", "--repository", "/nowhere")
             #expect(again.error == failed.error)
             try Files.removeTree(node.dataDirectory + ".restored")

@@ -1,5 +1,7 @@
 import Backup
+import Platform
 import Postgres
+import TestSupport
 import Testing
 
 @Suite struct RestoreDestinationTests {
@@ -22,5 +24,17 @@ import Testing
     @Test(arguments: ["/srv/pg/data.restored", "/srv/pg/data2", "/srv/copy"])
     func anotherDirectoryIsTaken(path: String) throws {
         try RestoreDestination(path).checkApart(from: instance, and: ["/srv/state"])
+    }
+
+    /// A restore that is killed while it removes its temporary files leaves a finished copy, which may be in
+    /// use.
+    @Test func onlyACopyThatIsKnownToBeIncompleteMayBeReplaced() throws {
+        let scratch = try TemporaryDirectory("restore")
+        let work = scratch.path + "/matriarch.restoring"
+        try Files.makeDirectory(work)
+        try Files.replaceDurably(scratch.path + "/PG_VERSION", [])
+        #expect(throws: (any Error).self) { try RestoreDestination(scratch.path).checkEmpty() }
+        try Files.replaceDurably(work + "/copying", [])
+        try RestoreDestination(scratch.path).checkEmpty()
     }
 }
