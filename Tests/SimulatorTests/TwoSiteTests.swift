@@ -222,6 +222,19 @@ import Testing
         try sites.move(from: sites.second)
     }
 
+    @Test func aFollowerIsRecordedBeforeItHasData() throws {
+        let first = Cluster(1) { ($0.hasSecondSite, $0.cloneTime) = (true, .seconds(5)) }.world
+        try #require(first.run(until: first.now + .seconds(60)) { first.openPrimary != nil })
+        first.run(until: first.now + .seconds(5))
+        let second = first.addSecondSite(members: 1)
+        var hasStreamed = false
+        let isRecorded = first.run(until: first.now + .seconds(60)) {
+            hasStreamed = second.machines[0].postgres.server?.receiver != nil
+            return hasStreamed || first.newestCommitted?.document.followers.isEmpty == false
+        }
+        #expect(isRecorded && !hasStreamed)
+    }
+
     @Test func aSiteOpensWhileItsFollowerIsSilentAndClosesWhenItHearsOfThePromotion() throws {
         let sites = try Sites()
         sites.first.network.separate(sites.first.machines, from: sites.second.machines)

@@ -25,6 +25,9 @@ extension OrderLane {
         }
         guard plan.purpose == .following else { return view }
         if let server = view.server, server.isPrimary, let host = world.machine(at: server.host.address) {
+            if plan.systemIdentifier == server.systemIdentifier {
+                host.postgres.clusterSlot = plan.hosts.first?.slot
+            }
             machine.watchedRun = SourceRun(
                 host: host.index, postmasterLife: host.postgres.postmaster.life,
                 agentLife: machine.agent.process.life)

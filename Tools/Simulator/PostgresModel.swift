@@ -92,6 +92,8 @@ final class PostgresModel {
     var directory: Directory?
     var upgrade: UpgradeFiles?
     var server: Server?
+    /// The slot that the other site has made here in order to follow.
+    var clusterSlot: String?
     /// Killed processes that are not all gone yet; true while one of them may still write.
     private(set) var isDying = false
     private(set) var diesAsWriter = false
@@ -428,7 +430,10 @@ final class PostgresModel {
             report.streamingFrom = server.upstream.map { "\($0.address):\($0.port)" }
             report.streamingName = receiver.name
         }
-        if server.phase == .primary { report.standbys = replicationConnections(of: server) }
+        if server.phase == .primary {
+            report.standbys = replicationConnections(of: server)
+            report.clusterSlots = clusterSlot.map { [$0] }
+        }
         return report
     }
 

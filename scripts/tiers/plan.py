@@ -380,7 +380,7 @@ TEST = [
     # One round each.
     drill("copies", minutes=0.01, seed=35),
     drill("files", minutes=0.01, seed=0),
-    drill("layouts", minutes=0.01, seed=2),
+    drill("layouts", minutes=0.01, seed=14),
     replace(
         package,
         name="install",

@@ -32,6 +32,7 @@ struct ServerStatusRow {
     /// It is nil on a standby, and if there is no logical slot.
     var slotDigest: String?
     var properties: DataProperties
+    var clusterSlots: [String]?
 
     /// The status query. The functions that work only on a primary or only on a standby are inside `case`
     /// expressions, because they raise an error in the other role.
@@ -44,7 +45,9 @@ struct ServerStatusRow {
                case when r.recovering then pg_get_wal_replay_pause_state() end,
                exists (\(PrimaryMaintenance.weakSubscriptions)),
                case when not r.recovering then (\(SlotInventory.slotDigest)) end,
-               current_setting('data_checksums')
+               current_setting('data_checksums'),
+               (select string_agg(slot_name, ' ' order by slot_name) from pg_replication_slots
+                where slot_type = 'physical' and starts_with(slot_name, '\(StandbySource.slotPrefix)'))
         from (select pg_is_in_recovery() as recovering offset 0) r
              cross join lateral
                  (select case when not r.recovering then pg_current_wal_flush_lsn() end as lsn offset 0) p
@@ -54,7 +57,7 @@ struct ServerStatusRow {
         """
 
     init?(_ rows: Connection.Rows) {
-        guard let row = rows.first, row.count == 19, let segmentBytes = row[8].flatMap({ UInt64($0) }),
+        guard let row = rows.first, row.count == 20, let segmentBytes = row[8].flatMap({ UInt64($0) }),
             let recoveryTimeline = row[9].flatMap({ Timeline($0) })
         else { return nil }
         isRecovering = row[0] == "t"
@@ -74,6 +77,7 @@ struct ServerStatusRow {
         hasWeakSubscriptions = row[16] == "t"
         slotDigest = row[17]
         properties = DataProperties(ofLocalDataWith: row[18], segmentBytes: segmentBytes)
+        clusterSlots = row[19]?.split(separator: " ").map(String.init)
         if row[10] == "streaming" {
             stream = ("\(row[11] ?? ""):\(row[12] ?? "")", row[13] ?? "")
         }

@@ -215,6 +215,7 @@ final class StatusQuery {
         } else {
             report.position = facts.written
             report.slotDigest = facts.slotDigest
+            report.clusterSlots = facts.clusterSlots
             report.checkpointTimeline = facts.checkpointTimeline
             report.standbys = try standbys(session, deadline)
             upkeep = (session.isInForeignDatabase, facts.hasWeakSubscriptions)

@@ -96,6 +96,9 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     /// The replication progress of each standby that is connected to this primary, identified by its
     /// application name.
     public var standbys: [StandbyProgress]
+    /// The replication slots of this primary whose names begin like that of a standby cluster's slot. It is
+    /// nil if there is none.
+    public var clusterSlots: [String]?
     /// The timeline of the primary's last checkpoint. Other members can be rewound against the primary once
     /// this is the primary's current timeline.
     public var checkpointTimeline: Timeline?

@@ -72,10 +72,12 @@ struct FollowerMonitor: Sendable {
     private var servedAt: Instant?
     /// The time since which the local primary has run after an outage, without having opened.
     private var waitingSince: Instant?
-    /// The sorted followers that stream from the local primary now.
-    private(set) var streaming: [String] = []
-    /// The last time at which each follower streamed from the local primary.
-    private(set) var streamedAt: [String: Instant] = [:]
+    /// The standby clusters' slots that the local primary had at its last poll; nil before the first poll.
+    private var slots: [String]?
+    /// The sorted followers that have created their slot on the local primary, or have streamed from it.
+    private(set) var seen: [String] = []
+    /// The last time at which each of them did so.
+    private(set) var seenAt: [String: Instant] = [:]
     /// The follower that has reported its promotion to this leader; nil if none has.
     private(set) var successor: String?
 
@@ -94,7 +96,7 @@ struct FollowerMonitor: Sendable {
     /// or has had the time to report a promotion.
     func awaited(in view: DocumentCache, at now: Instant) -> String? {
         guard let waitingSince, now - waitingSince < Self.longestWait,
-            let silent = view.followers.first(where: { streamedAt[$0] == nil })
+            let silent = view.followers.first(where: { seenAt[$0] == nil })
         else { return nil }
         return "waiting up to \(Self.longestWait.wholeSeconds) s for the standby cluster with the "
             + "replication slot \(silent), which may have been promoted in the meantime"
@@ -103,17 +105,22 @@ struct FollowerMonitor: Sendable {
     mutating func served(at instant: Instant) { servedAt = max(servedAt ?? instant, instant) }
     mutating func wait(from now: Instant) { waitingSince = waitingSince ?? now }
 
-    /// Takes note of the replication connections of the local primary.
+    /// Takes note of the slots and the replication connections of the local primary.
+    ///
+    /// A follower creates its slot before it clones, so it is recorded before it could be promoted. A slot
+    /// that was there from the start proves nothing, because promoted clusters leave theirs behind.
     ///
     /// - Parameter known: The followers that the cluster document lists. A notice from any other cluster is
     ///   ignored, because that cluster took over before this one last did.
-    mutating func observe(_ connections: [StandbyProgress], known: [String], at now: Instant) {
-        streaming = connections.compactMap { connection in
-            connection.slot.flatMap {
-                connection.flushed != nil && StandbySource.isClusterSlot($0) ? $0 : nil
-            }
-        }.sorted()
-        for slot in streaming { streamedAt[slot] = now }
+    mutating func observe(_ report: PostgresReport, known: [String], at now: Instant) {
+        let connections = report.standbys
+        let streaming = connections.filter { $0.flushed != nil }.compactMap(\.slot)
+        let present = report.clusterSlots ?? []
+        let created = present.filter { slots?.contains($0) == false }
+        slots = present
+        for slot in streaming + created where StandbySource.isClusterSlot(slot) {
+            if seenAt.updateValue(now, forKey: slot) == nil { seen = (seen + [slot]).sorted() }
+        }
         let promoted = known.first { slot in
             !streaming.contains(slot)
                 && connections.contains { $0.name == StandbySource.promotionNotice(ofSlot: slot) }
@@ -125,7 +132,8 @@ struct FollowerMonitor: Sendable {
     ///
     /// - Parameter known: The followers whose notice still counts.
     mutating func primaryEnded(known: [String]) {
-        (streaming, streamedAt, waitingSince) = ([], [:], nil)
+        (slots, seen, seenAt) = (nil, [], [:])
+        waitingSince = nil
         if let slot = successor, !known.contains(slot) { successor = nil }
     }
 }
@@ -149,7 +157,7 @@ extension Node {
             return followers.primaryEnded(known: isLeader ? view.followers : [])
         }
         // A running switchover must end first. The follower repeats its notice to the next primary.
-        followers.observe(report.standbys, known: switchover.isRunning ? [] : view.followers, at: now)
+        followers.observe(report, known: switchover.isRunning ? [] : view.followers, at: now)
         if !run.isStoppedOnPurpose, followers.isAfterOutage(in: view, lease: raft.timings.lease, at: now) {
             followers.wait(from: now)
         }
@@ -159,19 +167,19 @@ extension Node {
     /// due.
     fileprivate var nextFollowers: (document: ClusterDocument, text: String)? {
         let known = view.followers
-        guard !known.isEmpty || !followers.streaming.isEmpty, var document,
+        guard !known.isEmpty || !followers.seen.isEmpty, var document,
             let opened = leadership?.primary.openedAt
         else { return nil }
-        func absence(of slot: String) -> Duration { now - (followers.streamedAt[slot] ?? opened) }
+        func isGone(_ slot: String) -> Bool {
+            now - (followers.seenAt[slot] ?? opened) > FollowerMonitor.longestAbsence
+        }
         if known.count < FollowerMonitor.limit,
-            let new = followers.streaming.first(where: { !known.contains($0) })
+            let new = followers.seen.first(where: { !known.contains($0) && !isGone($0) })
         {
             document.followers = (known + [new]).sorted()
             return (document, "a standby cluster follows this cluster through the replication slot \(new)")
         }
-        guard let gone = known.first(where: { absence(of: $0) > FollowerMonitor.longestAbsence }) else {
-            return nil
-        }
+        guard let gone = known.first(where: isGone) else { return nil }
         document.followers = known.filter { $0 != gone }
         return (
             document,

@@ -12,7 +12,9 @@ extension Rule {
             (node.followsSourceAsLeader || node.leavesFromUnknownTimeline) && node.jobs.checkpoint == nil
                 && node.mayTry(.surveySource)
                 && node.nextSourceRecord == nil
-                && node.leadership?.source.isDue(isStreaming: node.postgres.isStreaming, at: node.now) == true
+                && node.leadership?.source.isDue(
+                    isStreaming: node.postgres.isStreaming,
+                    knowsSystem: node.document?.systemIdentifier != nil, at: node.now) == true
         },
         action: { node in
             guard let document = node.document else { return .wait(nil) }
@@ -292,6 +294,7 @@ extension Node {
         var look = SourceMonitor.SourceProbeResult(view: found, began: begun, ended: now, lagBytes: lag)
         look.isOfLostBranch = found.own.map(store.data.isOnLostBranch) ?? false
         look.isOwnPrimary = found.isOwnPrimary(askedBy: plan)
+        look.knewSystem = plan.systemIdentifier != nil
         leadership?.source.looked(look, for: system)
         guard view.followsSource else { return }
         if outcome.result == .done { leadership?.source.proof.handleProbeResult(found, of: system, at: now) }

@@ -15,6 +15,8 @@ struct SourceMonitor: Sendable {
         var isOfLostBranch = false
         /// Whether the server that answered is this cluster's own primary, reached under another host name.
         var isOwnPrimary = false
+        /// Whether the probe knew the cluster's system identifier. Only such a probe creates the slot.
+        var knewSystem = true
     }
 
     /// The intervals between two probes. `calmInterval` applies while the leader is streaming and the source
@@ -44,9 +46,11 @@ struct SourceMonitor: Sendable {
         if login != candidate { (candidate, askedAt) = (login, nil) }
     }
 
-    func isDue(isStreaming: Bool, at now: Instant) -> Bool {
+    /// Returns whether to probe now. A new cluster probes as soon as it can create its slot, because its source
+    /// recognizes a follower by that slot.
+    func isDue(isStreaming: Bool, knowsSystem: Bool = true, at now: Instant) -> Bool {
         guard let last else { return true }
-        if isAsked || isOutdated { return true }
+        if isAsked || isOutdated || knowsSystem && !last.knewSystem { return true }
         let isCalm = isStreaming && last.view.server?.isPrimary == true
         return now - last.ended >= (isCalm ? Self.calmInterval : Self.busyInterval)
     }
