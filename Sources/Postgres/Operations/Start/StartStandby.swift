@@ -50,11 +50,11 @@ struct StartStandby {
 
     /// Lets data whose WAL was reset start as a standby (docs/internals/wal.md: Reset WAL). Only a server
     /// that is not in recovery writes its `wal_level` to the control file, and single-user mode takes no
-    /// clients.
+    /// clients. The level is `logical`, because Postgres refuses a lower one while a logical slot exists.
     private func raiseWALLevel(of instance: PostgresInstance) throws -> ControlData {
         try Files.removeDurably(instance.standbySignal)
         let run = Result {
-            try TemporaryPostgresServer.runInSingleUserMode(instance, "", [("wal_level", "replica")])
+            try TemporaryPostgresServer.runInSingleUserMode(instance, "", [("wal_level", "logical")])
         }
         try Files.replaceDurably(instance.standbySignal, [])
         guard try run.get().isSuccess else {
