@@ -78,19 +78,17 @@ extension Node {
         let best = freshest(positions, document)
         let able = positions.filter { isEligible($0.0, document, promotion, override) }
         let eligible = successor(among: able, document, promotion)
-        if able.isEmpty, let advice = adviceToResetVoter(positions.map(\.0), promotion) {
-            return .wait(advice)
-        }
-        if isBound, let reason = missingSyncMembers(positions, document, promotion) {
-            return .wait(reason)
-        }
+        if able.isEmpty, let why = adviceToResetVoter(positions.map(\.0), promotion) { return .wait(why) }
+        if isBound, let why = missingSyncMembers(positions, document, promotion) { return .wait(why) }
         guard let best, let eligible else {
             return successorOutsideHistory(document, promotion, override).map(PromotionDecision.promote)
                 ?? .wait(nobodyMayLead(positions.map(\.0), promotion))
         }
-        if !isBound, let reason = mustWait(for: best.position, document, promotion, since, override) {
-            return .wait(reason)
-        }
+        let reasonToWait =
+            isBound
+            ? document.durability.waitsForStandby ? nil : snapshotDoubt(document, promotion)
+            : mustWait(for: best.position, document, promotion, since, override)
+        if let reasonToWait { return .wait(reasonToWait) }
         let lag = isBound || override != nil ? nil : lagsTooMuch(eligible, best.position, document, promotion)
         // If the chosen member lags too much but the freshest member does not, the chosen member fetches the
         // freshest member's WAL, however many attempts that takes.
@@ -326,20 +324,27 @@ extension Node {
                 + "It may have the most WAL, so no standby is promoted until it answers or "
                 + "cold_start_wait (\(settings.coldStartWait.wholeSeconds) s) has passed"
         }
-        // This machine has a new address, so it may have been booted from an old snapshot. The other members
-        // may have more WAL, but they accept this member at the new address only after it has been silent at
-        // its old address for `silenceBeforeMove`.
-        if formerAddress != nil, peers.openBeacon == nil, !postgres.wasPrimary, override == nil,
-            now - promotion.startedAt < silenceBeforeMove * 2 + settings.coldStartWait
-        {
-            return "\(me) has a new address, so it may have been restored from an old snapshot. Waiting "
-                + "for the other members, which may have more WAL"
-        }
+        if override == nil, let reason = snapshotDoubt(document, promotion) { return reason }
         let grace = raft.timings.freezeGrace
         if now - since < grace {
             return "waiting \(grace.milliseconds) ms for the other members to report their WAL position"
         }
         return nil
+    }
+
+    /// Returns why the promotion must wait for all data members although this member seems to have enough
+    /// WAL, or nil if it need not.
+    ///
+    /// A machine with a new address may have been booted from an old snapshot. The other members may have
+    /// more WAL, but they accept this member at the new address only after it has been silent at its old
+    /// address for `silenceBeforeMove`.
+    private func snapshotDoubt(_ document: ClusterDocument, _ promotion: PromotionProgress) -> String? {
+        guard formerAddress != nil, peers.openBeacon == nil, !postgres.wasPrimary,
+            now - promotion.startedAt < silenceBeforeMove * 2 + settings.coldStartWait,
+            document.members.contains(where: { $0.kind == .data && !promotion.isKnown($0.id) })
+        else { return nil }
+        return "\(me) has a new address, so it may have been restored from an old snapshot. Waiting "
+            + "for the other members, which may have more WAL"
     }
 
     /// Returns why the member in `choice` is too far behind to be promoted with asynchronous replication, or

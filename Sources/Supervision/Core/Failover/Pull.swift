@@ -34,7 +34,8 @@ extension Node {
     ///
     /// With synchronous replication, the leader keeps trying members whose WAL may hold an acknowledged
     /// write: the synchronous set, and the member that was, or was about to be, the primary. Extra WAL on any
-    /// other member was never acknowledged, and is not worth fetching from another region.
+    /// other member was never acknowledged, and is not worth fetching from another region, unless this
+    /// machine has a new address and so may be an old snapshot.
     ///
     /// - Parameter isBound: whether every acknowledged write must survive, which is the case with synchronous
     ///   replication unless an operator has forced the failover.
@@ -50,7 +51,7 @@ extension Node {
                 !promotion.pulled.contains(member) || (isPulling && promotion.pull?.from == member)
             let isNear = document.member(member)?.region == document.primaryRegion
             let matters =
-                isOpenToAsk && (isNear || !isBound)
+                isOpenToAsk && (isNear || !isBound || formerAddress != nil)
                 || (isBound && mayHoldAcknowledged(member, theirs, document))
             if matters { best = (member, theirs) }
         }
