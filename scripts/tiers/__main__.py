@@ -78,7 +78,7 @@ def long_stages(tier: str, wanted: list[str], seed: int) -> list[Stage]:
 
 def open_ledger(*command: str) -> Ledger:
     """Each command has its own, so that a look at one test does not lose the place of a whole run."""
-    name = re.sub(r"\W+", "-", " ".join(command).strip())
+    name = re.sub(r"\W+", "-", " ".join(command).strip())[:200]
     seed = os.environ.get("SEED", "")
     if seed and not seed.isdecimal():
         print(f"SEED is '{seed}'; it must be a whole number", file=sys.stderr)
