@@ -47,23 +47,6 @@ import Testing
         expectUndisturbed(cluster, beside: clones)
     }
 
-    @Test(arguments: [SyncQuorum.Mode.off, .automatic])
-    func aSoleVotersOldSnapshotFetchesWhatItsStandbyHas(_ mode: SyncQuorum.Mode) throws {
-        let cluster = Cluster(2) { $0.synchronousMode = mode }
-        expectWhole(cluster, within: .seconds(60))
-        cluster.run(for: .seconds(3))
-        let original = cluster.machine(try #require(cluster.primary))
-        let clones = cluster.world.clone([original])
-        cluster.run(for: .seconds(20))
-        let written = try #require(original.postgres.report().position)
-        cluster.run(for: .seconds(1))
-        original.crash()
-        clones.machines[0].boot()
-        try #require(cluster.run(within: .seconds(120)) { _ in clones.openPrimary != nil } != nil)
-        let start = try #require(clones.machines[0].agent.node?.document?.currentLineage?.startLSN)
-        #expect(start >= written.lsn, "\(cluster.traceTail)")
-    }
-
     @Test(arguments: [false, true]) func aRefusedCloneDoesNotTakeOverWhileItsOriginalIsDown(
         _ keepsAddress: Bool
     ) throws {

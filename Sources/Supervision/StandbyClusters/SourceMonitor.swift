@@ -46,8 +46,8 @@ struct SourceMonitor: Sendable {
         if login != candidate { (candidate, askedAt) = (login, nil) }
     }
 
-    /// Returns whether to probe now. A new cluster probes as soon as it can create its slot, because its source
-    /// recognizes a follower by that slot.
+    /// Returns whether to probe now. A new cluster probes as soon as it can create its slot, because its
+    /// source recognizes a follower by that slot.
     func isDue(isStreaming: Bool, knowsSystem: Bool = true, at now: Instant) -> Bool {
         guard let last else { return true }
         if isAsked || isOutdated || knowsSystem && !last.knewSystem { return true }
