@@ -238,7 +238,7 @@ extension RealPostgres {
             #expect(!node.log().contains("event=disk-read-only") && !Files.exists(disk + "/copy"))
         }
 
-        @Test("At the limit a slot keeps the WAL that it has, and loses it before the disk is full")
+        @Test("A slot keeps its WAL until the disk is short, and a small one until the disk is nearly full")
         func slotGivesWay() throws {
             let cluster = try Arena.makeCluster(nodes: 1, settings: ["disk_read_only_at": "50%"])
             defer { _ = try? cluster.destroy() }
@@ -254,17 +254,35 @@ extension RealPostgres {
                 }
                 return try session.value("select wal_status from pg_replication_slots")
             }
-            try session.run("select pg_create_physical_replication_slot('forgotten', true)")
-            #expect(try slotState(afterWriting: 21) == "extended")
-            try cluster.until("writes are refused") { node.log().contains("event=disk-read-only") }
+            func untilLost() throws {
+                try cluster.until("the slot is given up", within: Arena.timeout) {
+                    try slotState(afterWriting: 1) == "lost"
+                }
+                try session.run("select pg_drop_replication_slot('forgotten')")
+            }
+            let create = "select pg_create_physical_replication_slot('forgotten', true)"
+            try session.run(create)
+            #expect(try slotState(afterWriting: 12) == "extended")
+            try untilLost()
+
+            // Another file takes the disk past the limit. The slot is not the cause, so it stays.
+            try session.run("checkpoint", within: Arena.timeout)
+            try session.run(create)
+            let filler = node.directory + "/disk/filler"
+            let disk = try Files.space(at: node.directory + "/disk")
+            let length = (disk.used + disk.free) * 58 / 100 - disk.used
+            try Tool.run(["fallocate", "--length=\(length)", filler])
             try cluster.until("the metrics say so") {
                 let metrics = try node.get("/metrics").body
                 return metrics.contains(#/matriarch_disk_read_only\{.*\} 1/#)
                     && metrics.contains(#/matriarch_disk_used_ratio\{.*\} 0\.[56]/#)
             }
-            #expect(try slotState(afterWriting: 2) == "extended")
-            #expect(try slotState(afterWriting: 25) == "lost")
-            try cluster.until("writes are let in again") { node.log().contains("event=disk-writable") }
+            #expect(try slotState(afterWriting: 1) == "reserved")
+            try untilLost()
+            try Files.removeDurably(filler)
+            try cluster.until("writes are let in again") {
+                try node.get("/metrics").body.contains(#/matriarch_disk_read_only\{.*\} 0/#)
+            }
             #expect(!node.log().contains("No space left"))
         }
     }

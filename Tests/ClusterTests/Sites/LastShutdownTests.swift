@@ -106,7 +106,13 @@ extension RealPostgres {
             try old.stop()
             try old.configure(["standby_source": nil])
             try old.start()
-            try untilGreen(first)
+            try first.until("it has heard of the promotion", within: Arena.timeout) {
+                old.log().contains("rule=record-successor")
+            }
+            try first.until("it is reopened", within: Arena.timeout) {
+                try old.command("cluster", "promote", "--force", "--yes").status == 0
+            }
+            try first.until(.writable, within: Arena.timeout)
             for each in [first, second] { try each.destroy() }
         }
 
