@@ -6,6 +6,7 @@ import re
 import shutil
 import signal
 import sys
+import zlib
 from dataclasses import replace
 
 import plan
@@ -78,7 +79,9 @@ def long_stages(tier: str, wanted: list[str], seed: int) -> list[Stage]:
 
 def open_ledger(*command: str) -> Ledger:
     """Each command has its own, so that a look at one test does not lose the place of a whole run."""
-    name = re.sub(r"\W+", "-", " ".join(command).strip())[:200]
+    words = re.sub(r"\W+", "-", " ".join(command).strip())
+    # A file name has at most 255 bytes. The checksum keeps long selections apart.
+    name = f"{words[:200]}-{zlib.crc32(words.encode()):08x}"
     seed = os.environ.get("SEED", "")
     if seed and not seed.isdecimal():
         print(f"SEED is '{seed}'; it must be a whole number", file=sys.stderr)

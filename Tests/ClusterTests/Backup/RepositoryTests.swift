@@ -26,7 +26,7 @@ extension RealPostgres {
             try cluster.nodes[0].order("config", "set", "archive_command=/bin/true %p")
             try cluster.until("it is in force") { try stage.ask("show archive_command") == "/bin/true %p" }
             try stage.refused(["--repository", place], "archive_command", "--yes")
-            let phrase = try stage.file("phrase", "\u{FEFF}#open = 'sesame'\r\n")
+            let phrase = try stage.file("phrase", "\u{FEFF}#open = 'sesame'  \r\n")
             let flags =
                 ["--repository", place + "/", "--passphrase-file", phrase, "--yes"] + Cluster.noSchedule
             #expect(try stage.configure(flags).contains("Keep the passphrase outside the cluster"))
@@ -50,8 +50,7 @@ extension RealPostgres {
                 (place + ["--off"], "--off"),
             ]
             for (flags, word) in cases { try stage.refused(flags, word, status: 64) }
-            for text in ["", "one\nrepo1-path=/elsewhere\n", " padded\n", String(repeating: "x", count: 513)]
-            {
+            for text in ["", "one\nrepo1-path=/elsewhere\n", " \n", String(repeating: "x", count: 513)] {
                 try stage.refused(
                     place + ["--passphrase-file", try stage.file("bad", text)], "the passphrase")
             }

@@ -220,10 +220,11 @@ extension RealPostgres.VersionTests {
 
     @Test(
         "Beside a node of the last release a cancel inside TLS works, and acknowledges no commit",
-        .enabled(if: previous != nil, hint), arguments: ["terminate", "passthrough"])
+        .enabled(if: previous != nil, hint), arguments: ["terminate", "passthrough", "offer"])
     func cancels(mode: String) throws {
         typealias Cancels = RealPostgres.CancelTests
-        try Cancels.withCluster(previous: Self.previous, settings: ["proxy_tls": mode]) { cluster, _ in
+        let key = mode == "offer" ? "replication_certificates" : "proxy_tls"
+        try Cancels.withCluster(previous: Self.previous, settings: [key: mode]) { cluster, _ in
             let (old, new) = (cluster.nodes[0], cluster.nodes[1])
             for primary in [old, new] {
                 if try cluster.primary().name != primary.name {
@@ -238,7 +239,9 @@ extension RealPostgres.VersionTests {
                 let told = try client.cancel(
                     "insert into t values (1)", waitingFor: "SyncRep", at: old.entrance, through: new.entrance
                 )
-                #expect(told == (mode == "terminate" ? "error 57P01" : "closed"), "\(primary.name)")
+                // With `offer` each member has a key of its own, so a proxy decrypts only for its server.
+                let isDecrypted = mode == "terminate" || mode == "offer" && primary.name == old.name
+                #expect(told == (isDecrypted ? "error 57P01" : "closed"), "\(primary.name)")
                 for process in walsenders { Processes.signal(SIGCONT, process) }
                 let session = try Session(primary.database, within: .seconds(10))
                 try session.run("insert into t values (2)", within: Arena.timeout)

@@ -264,6 +264,7 @@ extension RealPostgres {
             try session.run(create)
             #expect(try slotState(afterWriting: 12) == "extended")
             try untilLost()
+            #expect(!node.log().contains("event=disk-read-only"))
 
             // Another file takes the disk past the limit. The slot is not the cause, so it stays.
             try session.run("checkpoint", within: Arena.timeout)
@@ -277,11 +278,13 @@ extension RealPostgres {
                 return metrics.contains(#/matriarch_disk_read_only\{.*\} 1/#)
                     && metrics.contains(#/matriarch_disk_used_ratio\{.*\} 0\.[56]/#)
             }
+            try cluster.until("an event says so") { node.log().contains("event=disk-read-only") }
             #expect(try slotState(afterWriting: 1) == "reserved")
             try untilLost()
             try Files.removeDurably(filler)
             try cluster.until("writes are let in again") {
                 try node.get("/metrics").body.contains(#/matriarch_disk_read_only\{.*\} 0/#)
+                    && node.log().contains("event=disk-writable")
             }
             #expect(!node.log().contains("No space left"))
         }

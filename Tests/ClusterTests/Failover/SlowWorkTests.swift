@@ -47,15 +47,31 @@ extension RealPostgres {
         func recoveryIsOutrun() throws {
             try trial { cluster, _ in
                 let old = try cluster.primary()
-                let replays = try cluster.others(than: old).map { try halt("startup", on: $0) }
+                // Replay waits for a lock. A startup process that was stopped while idle would look finished
+                // as soon as its stream ends.
+                try old.order("config", "set", "max_standby_streaming_delay=1h")
+                let writer = try Session(old.database, within: .seconds(10))
+                try writer.run("create table report ()")
+                let readers = try cluster.others(than: old).map { standby in
+                    try cluster.until("\(standby.name) has the table and the setting") {
+                        try standby.value(
+                            "select to_regclass('report') || current_setting('max_standby_streaming_delay')")
+                            == "report1h"
+                    }
+                    let reader = try Session(standby.database, within: .seconds(10))
+                    try reader.run("begin; table report")
+                    return reader
+                }
+                try writer.run("truncate report")
                 try load(cluster)
                 try cluster.until("the primary knows of both backlogs") {
                     try old.command("explain").output.split(separator: "to replay its WAL").count == 3
                 }
                 try old.kill(.postmaster)
                 try halt("startup", on: old)
-                for replay in replays { Processes.signal(SIGCONT, replay) }
+                for reader in readers { try reader.run("rollback") }
                 try cluster.until(.primary(isNot: old.name), within: Arena.timeout)
+                #expect(old.log().contains("rule=abandon-recovery"))
                 try cluster.until(cluster.isWhole, within: Arena.timeout)
             }
         }

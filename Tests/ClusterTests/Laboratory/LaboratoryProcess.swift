@@ -41,7 +41,7 @@ final class LaboratoryProcess {
         environment["MATRIARCH_BIN"] = BuiltPrograms.directory
         let child = try ChildProcess.spawn(
             executable: try programPath(), arguments: arguments, environment: environment,
-            standardOutput: .descriptor(ends[1]), standardError: .discard)
+            standardOutput: .descriptor(ends[1]), standardError: .descriptor(ends[1]))
         close(ends[1])
         var said = ""
         var piece = [UInt8](repeating: 0, count: 4096)
