@@ -80,7 +80,7 @@ struct DebianUpgradeTests {
         machine.waitFor("matriarch backup list | grep -q full")
         for block in try Manual.blocks("upgrade", "PostgreSQL, a major version") {
             let typed = block.replacing("--to 18", with: "--to 17")
-            try machine.type("exec < <(yes yes)\n\(typed)", within: .seconds(400))
+            try machine.typeAndConfirm(typed, within: .seconds(400))
         }
         try cluster.waitUntilWhole()
         #expect(try machine.type("su - postgres -c \"psql -Atc 'show server_version'\"").hasPrefix("17."))

@@ -177,10 +177,10 @@ struct InstallationTests {
     @Test("Following the page on users and databases creates them, and in the end drops them")
     func accounts() throws {
         let machine = try cluster().standby()
-        for block in try Manual.blocks("databases", "An application") { try machine.type(block) }
+        for block in try Manual.blocks("databases", "An application") { try machine.typeAndConfirm(block) }
         let blocks = try Manual.blocks("databases", "Other users and databases")
         #expect(try machine.type(blocks[0]).contains("wiki"))
-        for block in blocks.dropFirst() { try machine.type(block) }
+        for block in blocks.dropFirst() { try machine.typeAndConfirm(block) }
         let left = try machine.type("matriarch user list; matriarch database list")
         #expect(!left.contains("anna") && !left.contains("shop"), "\(left)")
     }
@@ -398,7 +398,7 @@ struct InstallationTests {
         }
         let standby = try cluster.standby()
         for block in try Manual.blocks("upgrade", "PostgreSQL, a major version") {
-            try standby.type("exec < <(yes yes)\n\(block)", within: .seconds(400))
+            try standby.typeAndConfirm(block, within: .seconds(400))
         }
         try cluster.waitUntilWhole()
         try standby.type("systemctl restart matriarchd")

@@ -31,6 +31,13 @@ extension ShellHost {
                 + outcome.error.suffix(4000))
     }
 
+    /// Runs `script` on a terminal, at which somebody answers each question with yes.
+    func typeAndConfirm(_ script: String, within limit: Duration = .seconds(120)) throws {
+        let command = ("bash -ec " + script.shellQuoted).shellQuoted
+        let answers = "(while sleep 1 && echo yes; do :; done 2>&- || true)"
+        try type("\(answers) | script -qec \(command) /dev/null", within: limit)
+    }
+
     /// Waits until a script succeeds.
     func waitFor(_ script: String, sourceLocation: SourceLocation = #_sourceLocation) {
         waitUntil(
