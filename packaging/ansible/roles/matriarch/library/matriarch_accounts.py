@@ -8,6 +8,7 @@ import hmac
 import json
 import os
 import re
+import secrets
 import stringprep
 import subprocess
 import unicodedata
@@ -131,6 +132,20 @@ def has_password(role: Record, password: str) -> bool:
     return False
 
 
+def set_password(name: str, password: str) -> str:
+    """Sets exactly this password. psql sends only its hash, so it cannot appear in the server's log."""
+    return psql(f"\\password {quoted(name)}", (password + "\n") * 2)
+
+
+def create_user(name: str, password: str, is_superuser: bool) -> str:
+    """Creates the user with a random password first, because --password-file ignores surrounding spaces."""
+    flags = ["--json", "--password-file", "-"]
+    if is_superuser:
+        flags.append("--superuser")
+    matriarch(["user", "create", *flags, "--", name], secrets.token_hex() + "\n")
+    return set_password(name, password)
+
+
 def user_changes(user: Record, role: Record | None) -> Iterator[Change]:
     """Yields the changes that make `role` match `user`. `role` is None if the user does not exist."""
     name, password, is_superuser = (
@@ -139,22 +154,10 @@ def user_changes(user: Record, role: Record | None) -> Iterator[Change]:
         user.get("superuser", False),
     )
     if role is None:
-        flags = ["--json", "--password-file", "-"] + (
-            ["--superuser"] if is_superuser else []
-        )
-        yield (
-            f"create the user {name}",
-            matriarch,
-            (["user", "create", *flags, "--", name], password + "\n"),
-        )
+        yield f"create the user {name}", create_user, (name, password, is_superuser)
         return
     if not has_password(role, password):
-        # \password sends only a hash to the server, so the password cannot appear in the server's log.
-        yield (
-            f"change the password of {name}",
-            psql,
-            (f"\\password {quoted(name)}", (password + "\n") * 2),
-        )
+        yield f"change the password of {name}", set_password, (name, password)
     if role["rolsuper"] != is_superuser:
         attribute = "superuser" if is_superuser else "nosuperuser"
         yield (
