@@ -31,7 +31,7 @@ struct ImportMovingTests {
         let ours = try directory.write(
             text + "\npostgres_bin_directory = '\(ChosenPostgres.bin)'\n", to: "matriarch.conf")
         try Tool.run([BuiltPrograms.path("matriarchd"), "--check-config", "--config", ours])
-        #expect(try Tool.run(command + ["--json"]).contains(#""synchronous_mode":"off""#))
+        #expect(try !Tool.run(command + ["--json"]).contains(#""synchronous_mode":"#))
         let refused = try Tool.attempt([BuiltPrograms.path("matriarch"), "import", "repmgr", file])
         #expect(refused.status == 1 && refused.output.isEmpty && refused.error.contains("patroni.yml:1"))
     }
