@@ -147,7 +147,7 @@ final class Demo {
         }
         tell(
             """
-            Three members hold valid data, so synchronous_mode = auto has become quorum: a commit returns
+            A standby has caught up, so synchronous_mode = auto has become quorum: a commit returns
             when one of the two standbys has it on disk, and nobody is promoted who could lack it. With
             synchronous_mode = off the last milliseconds of a lost machine would be gone.
             """)
