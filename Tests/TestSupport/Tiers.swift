@@ -35,8 +35,6 @@ extension Tag {
     @Tag public static var manyMembers: Self
     /// `PART=crowd`, on disk.
     @Tag public static var manyObjects: Self
-    /// `PART=clusters`, with nothing beside it, because an agent must start or renew within a short lease.
-    @Tag public static var alone: Self
     /// `PART=extensions`.
     @Tag public static var extensions: Self
     /// `PART=ansible`.

@@ -300,10 +300,9 @@ story = Stage(
 slow_clusters = Stage(
     "slow clusters",
     tests=tagged("slow"),
-    without=tagged("clients", "regions", "minorVersions", "alone"),
+    without=tagged("clients", "regions", "minorVersions"),
     after=ALL_BUILT,
 )
-short_leases = Stage("short leases", tests=tagged("alone"), after=ALL_BUILT, alone=True)
 failover_slots = Stage("failover slots", tests=tagged("failoverSlots"), after=ALL_BUILT)
 misconfiguration = Stage(
     "misconfiguration", tests=tagged("eachMisconfiguration"), after=ALL_BUILT
@@ -418,7 +417,6 @@ def single_servers(major: int) -> Stage:
 def whole_major(major: int) -> list[Stage]:
     return [
         on_major(major, slow_clusters),
-        on_major(major, short_leases),
         on_major(major, clusters),
         single_servers(major),
     ]
@@ -524,7 +522,6 @@ def parts(seed: int) -> dict[str, list[Stage]]:
         "clusters": [
             regions,
             slow_clusters,
-            short_leases,
             Stage(
                 "minor versions",
                 tests=tagged("minorVersions"),
@@ -741,7 +738,6 @@ def gate(seed: int) -> list[Stage]:
         drawn(replace(upgrade, after=(*upgrade.after, "fetch 17")), 0, 14),
         stages["upgrade on 17"],
         drawn(slow_clusters, 0, *OTHER_MAJORS),
-        drawn(short_leases, 0, *OTHER_MAJORS),
         drawn(failover_slots, 17, 18),
         on_major(18, misconfiguration),
     ]

@@ -111,7 +111,7 @@ extension RealPostgres {
         }
 
         @Test(
-            "A primary that keeps losing its agent, or can't write its log, hands over", .tags(.slow, .alone),
+            "A primary that keeps losing its agent, or can't write its log, hands over", .tags(.slow),
             arguments: [(Scarcity.agentMemory, "auto"), (.agentMemory, "off"), (.log, "auto")])
         func handover(resource: Scarcity, mode: String) throws {
             try trial(["synchronous_mode": mode]) { cluster, trial, _ in

@@ -54,7 +54,7 @@ extension RealPostgres {
 
         @Test(
             "With a lease of a second links move unnoticed; stale files restart, and only the new file joins",
-            .tags(.slow, .alone))
+            .tags(.slow))
         func files() throws {
             let (cluster, first) = try makeCluster(spares: 1, lease: .seconds(1))
             try Arena.trial(on: cluster, once: .counted(2)) { cluster, trial in
