@@ -51,13 +51,12 @@ let targets = [
 /// Writes the mutated tree; files that stay the same are left alone, so that a second build is short.
 func writeTree(_ mutants: [Mutant], to tree: String) throws {
     var files: [String: String] = [:]
-    for folder in ["Sources", "Tools", "Tests"] {
-        for target in targets {
-            guard let found = FileManager.default.enumerator(atPath: "\(folder)/\(target)") else { continue }
-            for case let name as String in found where !name.hasSuffix(".o") {
-                let path = "\(folder)/\(target)/\(name)"
-                files[path] = try? String(contentsOfFile: path, encoding: .utf8)
-            }
+    // Some tests compare the code with the manual.
+    let folders = ["docs"] + targets.flatMap { ["Sources/\($0)", "Tools/\($0)", "Tests/\($0)"] }
+    for folder in folders {
+        guard let found = FileManager.default.enumerator(atPath: folder) else { continue }
+        for case let name as String in found where !name.hasSuffix(".o") {
+            files["\(folder)/\(name)"] = try? String(contentsOfFile: "\(folder)/\(name)", encoding: .utf8)
         }
     }
     files["Package.swift"] =
@@ -120,8 +119,10 @@ func run(_ words: [String], in folder: String, mutant: Int, limit: TimeInterval)
 func stages(_ bundle: String) -> [(name: String, words: [String])] {
     let tests = [bundle, "--testing-library", "swift-testing", "--filter"]
     let seeds = ProcessInfo.processInfo.environment["SEEDS"] ?? "1..200"
+    // The mutants of the rules' order list a rule twice, and only a wrong decision may give them away.
+    let listings = "theTableIsTheReviewedOne|namesAreUniqueAndSpelledAlike"
     let all = [
-        ("scripts", tests + ["ConsensusTests|SupervisionTests"]),
+        ("scripts", tests + ["ConsensusTests|SupervisionTests", "--skip", listings]),
         ("stories", tests + ["SimulatorTests", "--skip", "SwarmTests|MinimiserTests|ClusterCostTests"]),
         ("seeds \(seeds)", [".build/debug/matriarch-simulate", "--seeds", seeds]),
     ]
