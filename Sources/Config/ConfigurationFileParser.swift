@@ -17,43 +17,19 @@ package enum ConfigurationFileParser {
     /// Returns a result for every line that holds a setting or has a syntax error. Parsing continues after an
     /// error, so that all errors can be reported at once.
     package static func parse(_ bytes: [UInt8]) -> [Result<Line, Problem>] {
+        let text: String
+        do { text = try String(savedFile: bytes) } catch {
+            return [.failure(Problem(number: error.line, text: "the line \(error.reason)"))]
+        }
         var found: [Result<Line, Problem>] = []
-        let all = bytes.withoutByteOrderMark.withUnixLineEnds.split(
-            separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
-        for (index, raw) in all.enumerated() {
+        for (index, raw) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated() {
             do {
-                let line = try text(of: raw, number: index + 1).trimmed
-                if let line = try parse(line: line, number: index + 1) { found.append(.success(line)) }
+                if let line = try parse(line: raw.trimmed, number: index + 1) { found.append(.success(line)) }
             } catch {
                 found.append(.failure(error))
             }
         }
         return found
-    }
-
-    /// Decodes a line as UTF-8. Invalid bytes cause an error instead of being replaced, because replacing a
-    /// character in a path would silently select a different directory. A line that is only a comment may
-    /// contain any bytes.
-    private static func text(of line: ArraySlice<UInt8>, number: Int) throws(Problem) -> String {
-        if let text = String(validating: line, as: UTF8.self) { return text }
-        let blank = [UInt8(ascii: " "), UInt8(ascii: "\t")]
-        if line.first(where: { !blank.contains($0) }) == UInt8(ascii: "#") { return "" }
-        let place = firstInvalid(line)
-        let byte = String(line[line.startIndex + place], radix: 16, uppercase: true)
-        let shown = String(decoding: line.prefix(80), as: UTF8.self).trimmed
-        throw Problem(
-            number: number,
-            text: "'\(shown)' has the byte 0x\(byte) at column \(place + 1), which is not UTF-8; "
-                + "save the file as UTF-8")
-    }
-
-    /// Returns the offset of the first byte in `line` that is not valid UTF-8.
-    private static func firstInvalid(_ line: ArraySlice<UInt8>) -> Int {
-        var parser = Unicode.UTF8.ForwardParser()
-        var rest = line.makeIterator()
-        var place = 0
-        while case .valid(let scalar) = parser.parseScalar(from: &rest) { place += scalar.count }
-        return place
     }
 
     private static func looksLikeSpace(_ scalar: Unicode.Scalar) -> Bool {

@@ -121,10 +121,7 @@ public struct Setting: Sendable {
     /// any other value is put in single quotes.
     static func quoted(_ value: String) -> String {
         let isNumber = value.first?.isNumber == true && value.allSatisfy { $0.isNumber || $0.isLetter }
-        // Quotes are doubled per Unicode scalar. A quote followed by a combining accent is a different
-        // `Character` in Swift, but the file parser still reads it as a quote.
-        let doubled = value.unicodeScalars.replacing("'".unicodeScalars, with: "''".unicodeScalars)
-        return isNumber ? value : "'\(doubled)'"
+        return isNumber ? value : value.asSettingValue
     }
 
     public static func named(_ key: String) -> Setting? { all.first { $0.key == key } }

@@ -94,6 +94,17 @@ public struct SettingLine: Sendable {
     public static func text(of lines: [SettingLine]) -> [UInt8] { lines.flatMap { $0.bytes + [newline] } }
 }
 
+extension String {
+    /// The string as a quoted value in the syntax of postgresql.conf, which `SettingLine` reads back
+    /// unchanged.
+    public var asSettingValue: String {
+        // Swift treats a quote followed by a combining accent as another `Character`, but Postgres still sees
+        // a quote. So the escaping works on Unicode scalars.
+        let escapes: [Unicode.Scalar: String] = ["\\": "\\\\", "'": "''", "\n": "\\n", "\r": "\\r"]
+        return "'" + unicodeScalars.map { escapes[$0] ?? String($0) }.joined() + "'"
+    }
+}
+
 extension [SettingLine] {
     public func commentingOut(_ keys: Set<String>) -> [SettingLine] {
         map { $0.name.map(keys.contains) == true ? $0.commentedOut : $0 }

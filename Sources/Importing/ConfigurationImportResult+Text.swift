@@ -30,13 +30,10 @@ extension ConfigurationImportResult {
 }
 
 extension ConfigurationImportResult.ImportedSetting {
-    /// The setting as a `key = 'value'` line of matriarch.conf. The value is escaped by Unicode scalar and
-    /// not by `Character`, because the configuration parser still sees a quote that is followed by a
-    /// combining accent as a quote.
+    /// The setting as a `key = 'value'` line of matriarch.conf.
     var assignment: String {
-        if !value.isEmpty, value.allSatisfy({ $0.isASCII && $0.isNumber }) { return "\(key) = \(value)" }
-        let escaped = value.unicodeScalars.map { $0 == "'" || $0 == "\\" ? "\($0)\($0)" : "\($0)" }
-        return "\(key) = '\(escaped.joined())'"
+        let isNumber = !value.isEmpty && value.allSatisfy { $0.isASCII && $0.isNumber }
+        return "\(key) = \(isNumber ? value : value.asSettingValue)"
     }
 }
 

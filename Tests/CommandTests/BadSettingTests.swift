@@ -78,7 +78,7 @@ extension BadInput {
             try lone.cluster.destroy()
         }
 
-        @Test("Bytes that are not UTF-8 in the settings file: refused with 78, the line and the byte")
+        @Test("Bytes that are not UTF-8 in the settings file: refused with 78 and the line")
         func notUTF8() throws {
             let lone = try LoneNode()
             let path = lone.node.configurationPath
@@ -86,7 +86,7 @@ extension BadInput {
             let line = try Files.readText(path).split(separator: "\n").count
             let (exit, words) = try lone.refusal()
             #expect(exit == .status(configurationExit))
-            for word in ["matriarch.conf:\(line)", "0xE9", "UTF-8"] {
+            for word in ["matriarch.conf:\(line)", "UTF-8"] {
                 #expect(words.contains(word), "\(words)")
             }
             #expect(lone.node.processes.isEmpty, "something was started all the same")

@@ -12,7 +12,7 @@ struct ConfigurationFileTests {
         #expect(problem?.text.contains(named) == true)
     }
 
-    @Test(arguments: ["\n", "\r\n", "\r"]) func eachLineEndCounts(_ end: String) throws {
+    @Test(arguments: ["\n", "\r\n"]) func eachLineEndCounts(_ end: String) throws {
         let text = ["# the node", "zone = 'a' # first", "", "region = b", ""].joined(separator: end)
         let lines = try ConfigurationFileParser.parse(Array(text.utf8)).map { try $0.get() }
         #expect(

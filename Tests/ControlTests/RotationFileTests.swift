@@ -41,7 +41,7 @@ import Testing
         arguments: [
             (Array("".utf8), "is empty"), (Array("\u{FEFF}\r\n".utf8), "is empty"),
             (Array("one\r\ntwo\n".utf8), "several lines"), (Array("one\u{2028}two".utf8), "several lines"),
-            (Array("a\tb".utf8), "control character"), ([97, 0, 98], "control character"),
+            (Array("a\tb".utf8), "control character"), ([97, 0, 98], "not UTF-8 text"),
             ([0xFF, 0xFE, 97, 0], "not UTF-8"), (Array(repeating: 97, count: 513), "512 bytes"),
         ] as [([UInt8], String)])
     func aBadPasswordFileIsRefusedWithTheReason(content: [UInt8], reason: String) {

@@ -25,7 +25,7 @@ import Testing
         ("a: &a [*a]", "no anchor"), ("name: {{ host }}", "template"),
         ("name: a\n---\nb: 1", "/p:2:1: a second"),
         ("a: {<<: 1}", "<< must be"), ("name: a\nb: \u{1}", "/p:2:4:"), ("# nothing", "it is empty"),
-        ("node_id=1", "key: value"), ("services: {}", "no scope"), ("a\0", "not a text file"),
+        ("node_id=1", "key: value"), ("services: {}", "no scope"), ("a\0", "not UTF-8 text"),
     ])
     func aMistakeIsNamedWithItsPlace(text: String, words: String) {
         let said = refusal { try Disk(["/p": text]).patroni() }
@@ -51,12 +51,15 @@ import Testing
         }
         let windows = "\u{FEFF}" + clean.replacing("\n", with: "\r\n")
         let little: [UInt8] = windows.utf16.flatMap { [UInt8($0 & 255), UInt8($0 >> 8)] }
-        let big: [UInt8] = windows.utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 255)] }
         let latin: [UInt8] = [0x23, 0xE4, 0x0A] + clean.utf8
         let mac = Array(clean.replacing("\n", with: "\r").utf8)
         let expected = try text(Array(clean.utf8))
-        for bytes in [Array(windows.utf8), Array(clean.utf8.dropLast()), little, big, latin, mac] {
+        for bytes in [Array(windows.utf8), Array(clean.utf8.dropLast())] {
             #expect(try text(bytes) == expected)
+        }
+        for bytes in [little, latin, mac] {
+            let refusal = #expect(throws: ImportError.self) { try text(bytes) }
+            #expect(String(describing: refusal).contains("save the file"))
         }
     }
 }

@@ -57,6 +57,8 @@ import Testing
         ([#""include_dir""#], "SettingInclude", ["Config/", "Access/AccessFile.swift"]),
         (["kill(-"], "ChildProcess.stop", ["Platform/"]),
         ([#""'\\''""#], "shellQuoted", ["Platform/Text.swift"]),
+        ([#": "''""#], "asSettingValue", ["Config/SettingLine.swift"]),
+        (["0xEF, 0xBB"], "String(savedFile:)", ["Config/SavedText.swift"]),
         ([#"("checkpoint""#], "Connection.checkpoint", ["Connection+Checkpoint.swift"]),
         ([#""pg_waldump""#], "dumpWAL", ["WALDump.swift"]),
         ([">> 20) MB"], "byteSize", []),

@@ -64,7 +64,9 @@ struct WALArchiveListing {
     /// first segment of a 4 GB block of WAL.
     func possibleSegmentBytes(_ samples: [(segment: String, lsn: LSN)]) -> [UInt64] {
         let sizes = (20...30).map { UInt64(1) << $0 }.filter { size in
-            samples.allSatisfy { UInt64($0.segment.suffix(8), radix: 16) == $0.lsn.bytes % (1 << 32) / size }
+            samples.allSatisfy {
+                WALNames.segment($0.segment, segmentBytes: size)?.number == $0.lsn.bytes / size
+            }
         }
         guard sizes.count > 1 else { return sizes }
         let lows = runs.map(\.low.upperBound).max() ?? 0

@@ -166,9 +166,9 @@ struct RestoreReplay {
     }
 
     private static func start(ofSegment name: String, _ control: ControlData) -> LSN? {
-        guard let high = UInt64(name.prefix(8), radix: 16), let low = UInt64(name.suffix(8), radix: 16)
-        else { return nil }
-        return LSN((high << 32) + low * control.segmentBytes)
+        WALNames.segment(name, segmentBytes: control.segmentBytes).map {
+            LSN($0.number * control.segmentBytes)
+        }
     }
 
     /// Throws unless the replay reached the recovery target and Postgres then shut down cleanly.

@@ -20,8 +20,9 @@ public enum PasswordValidator {
     public static func read(_ content: [UInt8], ignoresLaterLines: Bool = false)
         throws(InvalidPasswordError) -> String
     {
-        guard var text = String(validating: content.withoutByteOrderMark, as: UTF8.self)?.trimmed else {
-            throw InvalidPasswordError(description: "is not UTF-8: save the file as UTF-8")
+        var text: String
+        do { text = try String(savedFile: content).trimmed } catch {
+            throw InvalidPasswordError(description: error.reason)
         }
         if ignoresLaterLines { text = text.prefix { !$0.isNewline }.trimmed }
         if let problem = problem(with: text) { throw InvalidPasswordError(description: problem) }

@@ -9,8 +9,6 @@ struct AdoptedRoles {
     /// the roles in a copy simply get the new cluster's passwords.
     let terms: AdoptionNodeSettings?
 
-    private static func literal(_ text: String) -> String { "E" + text.asSettingValue }
-
     private var operatorRole: String { old.operatorRole ?? "" }
 
     /// A query that returns one string of four flags, each `t` or `f`. In order, they say whether:
@@ -19,11 +17,11 @@ struct AdoptedRoles {
     /// - the administrators' role has a password;
     /// - the agent's role exists and was created by Matriarch.
     private var question: String {
-        let admin = Self.literal(old.adminRole)
+        let admin = old.adminRole.asSQLLiteral
         return """
             select concat(bool_or(rolname = \(admin) and not ours), \
-            bool_or(rolname = \(Self.literal(terms?.replicationRole ?? ""))), \
-            bool_or(rolname = \(Self.literal(operatorRole)) and rolpassword is not null), \
+            bool_or(rolname = \((terms?.replicationRole ?? "").asSQLLiteral)), \
+            bool_or(rolname = \(operatorRole.asSQLLiteral) and rolpassword is not null), \
             bool_or(rolname = \(admin) and ours)) as flags \
             from pg_authid, lateral (select coalesce(shobj_description(pg_authid.oid, 'pg_authid'), '') \
             like '%matriarch%' as ours) mark
@@ -48,7 +46,7 @@ struct AdoptedRoles {
     }
 
     private var statement: String {
-        let role = Self.literal(old.adminRole)
+        let role = old.adminRole.asSQLLiteral
         var body =
             "if not exists (select from pg_roles where rolname = \(role)) then "
             + "execute format('create role %I', \(role)); end if; "
@@ -57,14 +55,14 @@ struct AdoptedRoles {
             let keeps =
                 terms.operatorPassword != nil
                 ? "false"
-                : "exists (select from pg_authid where rolname = \(Self.literal(operatorRole)) and "
+                : "exists (select from pg_authid where rolname = \(operatorRole.asSQLLiteral) and "
                     + "rolpassword is not null)"
             body +=
                 "execute format('comment on role %I is %L', \(role), case when \(keeps) then "
-                + "\(Self.literal(AgentRoleComment.adoptedWithPassword)) else "
-                + "\(Self.literal(AgentRoleComment.adopted)) end); "
+                + "\(AgentRoleComment.adoptedWithPassword.asSQLLiteral) else "
+                + "\(AgentRoleComment.adopted.asSQLLiteral) end); "
         }
-        return "do \(Self.literal("begin \(body)end"))"
+        return "do " + "begin \(body)end".asSQLLiteral
     }
 
     /// Adds the obstacles and notes that concern roles to `report`. Roles can be read only through a session

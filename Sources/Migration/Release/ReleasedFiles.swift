@@ -61,7 +61,7 @@ struct ReleasedFiles {
         let secured = verification.isEmpty ? [] : verification + [(key: "sslcert", value: "none")]
         let words = (parameters + secured).map { key, value in
             let isWord = !value.contains { $0.isWhitespace || "'\\".contains($0) }
-            return isWord ? "\(key)=\(value)" : "\(key)='\(value.escaped("\\'"))'"
+            return isWord ? "\(key)=\(value)" : "\(key)=\(value.asConninfoValue)"
         }
         var entries: [ReleasedSettings.Entry] = [("primary_conninfo", words.joined(separator: " "))]
         if let record = member.record { entries.append(("primary_slot_name", record.slotName)) }

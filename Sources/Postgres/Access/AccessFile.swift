@@ -157,28 +157,12 @@ public struct AccessFile: Hashable, Codable, Sendable {
         do { bytes = try Files.readAll(path, limit: 4 * AccessPolicy.mostBytes) } catch {
             throw failure(error.code == EFBIG ? Self.tooLarge : "the file can't be read: \(error.reason)")
         }
-        do { return try AccessLine.all(in: try Self.decode(bytes)) } catch {
+        let text: String
+        do { text = try String(savedFile: bytes) } catch {
+            throw AccessError(file: path, line: error.line, "the line \(error.reason)")
+        }
+        do { return try AccessLine.all(in: text) } catch {
             throw AccessError(file: path, line: error.line, error.reason)
         }
-    }
-
-    private static func decode(_ bytes: [UInt8]) throws(AccessError) -> String {
-        if bytes.starts(with: [0xFF, 0xFE]) || bytes.starts(with: [0xFE, 0xFF]) || bytes.prefix(4).contains(0)
-        {
-            throw AccessError("the file is UTF-16, UTF-32 or not a text file: save it as UTF-8")
-        }
-        let saved = bytes.withoutByteOrderMark
-        // In a file that contains LF, Postgres treats CR as whitespace. So CR is converted to a line ending
-        // only in a file that has no LF.
-        let body = saved.contains(UInt8(ascii: "\n")) ? saved : saved.withUnixLineEnds[...]
-        var lines: [String] = []
-        for var line in body.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false) {
-            while line.last == UInt8(ascii: "\r") { line.removeLast() }
-            guard let text = String(validating: line, as: UTF8.self) else {
-                throw AccessError(line: lines.count + 1, "the line is not UTF-8: save the file as UTF-8")
-            }
-            lines.append(text)
-        }
-        return lines.joined(separator: "\n")
     }
 }

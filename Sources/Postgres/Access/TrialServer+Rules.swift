@@ -1,3 +1,4 @@
+internal import Config
 internal import Platform
 
 /// Validates access rules by loading them into a trial server, which is a temporary Postgres without data.
@@ -32,7 +33,7 @@ extension TrialServer {
         }
         try Files.replace(
             directory + "/postgresql.conf",
-            AccessFileGenerator.text(settings.map { "\($0) = '\($1.escaped("\\'"))'" }))
+            AccessFileGenerator.text(settings.map { "\($0) = \($1.asSettingValue)" }))
     }
 
     /// Returns the first error that Postgres finds in the rules or maps, or nil if both load. Some of

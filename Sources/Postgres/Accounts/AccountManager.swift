@@ -353,8 +353,6 @@ enum SQLIdentifier {
                 "the name '\(name)'", "a name must be 1 to \(longest) bytes long and contain no NUL character"
             )
         }
-        // Quotes are doubled per Unicode scalar, not per `Character`. Swift treats a quote followed by a
-        // combining accent as a different character, but Postgres still sees a quote.
-        return "\"" + name.unicodeScalars.map { $0 == "\"" ? "\"\"" : String($0) }.joined() + "\""
+        return name.asSQLIdentifier
     }
 }

@@ -42,7 +42,7 @@ struct AffectedRelations {
         let (plain, exclusions) = (indexes.filter { !$0.isExclusion }, indexes.filter(\.isExclusion))
         let concurrent =
             plain.count > Self.mostNames
-            ? ["reindex database concurrently \"\(database.replacing(scalar: "\"", with: "\"\""))\""]
+            ? ["reindex database concurrently \(database.asSQLIdentifier)"]
             : plain.map { "reindex index concurrently \($0.name)" }
         let blocking = exclusions.prefix(Self.mostNames).map { "reindex index \($0.name)" }
         let caution =

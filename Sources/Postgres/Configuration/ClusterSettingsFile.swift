@@ -1,3 +1,4 @@
+internal import Config
 internal import Platform
 package import Supervision
 
@@ -24,7 +25,7 @@ package struct ClusterSettingsFile {
     ///
     /// - Returns: Whether the file changed.
     package func write(_ settings: [PostgresSetting]) throws -> Bool {
-        let lines = settings.map { "\($0.name) = '\(Self.escaped($0.value))'\n" }
+        let lines = settings.map { "\($0.name) = \($0.value.asSettingValue)\n" }
         if !refusal.dropFirst().allSatisfy({ lines.contains($0 + "\n") }) { try forgetRefusal() }
         return try Files.replaceIfDifferent(path, Self.head + lines.joined())
     }
@@ -58,14 +59,6 @@ package struct ClusterSettingsFile {
 
     private func text(_ path: String) throws -> String {
         Files.exists(path) ? try Files.readText(path) : Self.head
-    }
-
-    /// Escapes `value` for use inside single quotes. The function works on Unicode scalars, because Swift
-    /// treats a quote followed by a combining accent as a different character, but Postgres still sees a
-    /// quote.
-    private static func escaped(_ value: String) -> String {
-        let escapes: [Unicode.Scalar: String] = ["\\": "\\\\", "'": "''", "\n": "\\n", "\r": "\\r"]
-        return value.unicodeScalars.map { escapes[$0] ?? String($0) }.joined()
     }
 
     // MARK: Values with which Postgres failed to start

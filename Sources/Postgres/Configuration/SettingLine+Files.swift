@@ -7,7 +7,7 @@ extension SettingLine {
     static let mostBytes = 16 << 20
 
     package init(_ name: String, _ value: String) {
-        self.init(Array("\(name) = \(value.asSettingValue.replacing(scalar: "\n", with: "\\n"))".utf8)[...])
+        self.init(Array("\(name) = \(value.asSettingValue)".utf8)[...])
     }
 
     package static func all(in path: String) throws(SystemError) -> [SettingLine] {

@@ -73,12 +73,12 @@ extension Upstream {
 }
 
 extension [String: String] {
-    var asConnectionString: String { map { "\($0)=\($1.asSettingValue)" }.sorted().joined(separator: " ") }
+    var asConnectionString: String { map { "\($0)=\($1.asConninfoValue)" }.sorted().joined(separator: " ") }
 }
 
 extension String {
-    /// The string, quoted and escaped as a value for a Postgres configuration file.
-    package var asSettingValue: String { "'\(escaped("\\'"))'" }
+    /// The string, quoted and escaped as a value in a libpq connection string.
+    package var asConninfoValue: String { "'\(escaped("\\'"))'" }
 
     /// Returns the string with a backslash before each character that occurs in `special`.
     package func escaped(_ special: String) -> String {

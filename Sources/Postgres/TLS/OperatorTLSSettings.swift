@@ -164,8 +164,8 @@ package struct OperatorTLSSettings {
     }
 
     /// Reads a PEM file, removes any byte order mark and appends a newline, so that the text can be
-    /// concatenated with other PEM text.
+    /// concatenated with other PEM text. The text between PEM blocks may be in any encoding.
     package static func text(of path: String) throws(SystemError) -> String {
-        String(decoding: try Files.readAll(path, limit: 1 << 20).withoutByteOrderMark, as: UTF8.self) + "\n"
+        String(try Files.readText(path).trimmingPrefix("\u{FEFF}")) + "\n"
     }
 }

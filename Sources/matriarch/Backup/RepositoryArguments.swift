@@ -122,18 +122,13 @@ struct RepositoryArguments {
 
     // MARK: files
 
-    /// Returns the non-empty lines of the file that `flag` names, or nil if the flag was not given. A byte
-    /// order mark is ignored, and all styles of line ending are accepted.
+    /// Returns the non-empty lines of the file that `flag` names, or nil if the flag was not given.
     private func lines(of flag: Flag) throws(BackupArgumentError) -> [String]? {
         guard let path = invocation[flag] else { return nil }
-        let bytes: [UInt8]
-        do { bytes = try Files.readAll(path == "-" ? "/dev/stdin" : path, limit: Self.mostFileBytes) } catch {
-            throw bad(flag, "\(error)")
-        }
-        guard let text = String(validating: bytes.withoutByteOrderMark, as: UTF8.self) else {
-            throw bad(flag, "the file must be encoded in UTF-8")
-        }
-        return text.split(whereSeparator: \.isNewline).map(String.init)
+        do {
+            let bytes = try Files.readAll(path == "-" ? "/dev/stdin" : path, limit: Self.mostFileBytes)
+            return try String(savedFile: bytes).split(whereSeparator: \.isNewline).map(String.init)
+        } catch { throw bad(flag, "\(error)") }
     }
 
     /// Returns the pgBackRest options in the file that `--option-file` names, or nil if the flag was not

@@ -65,7 +65,7 @@ import Testing
         ("host all \"all all md5", "not closed"),
         ("host\u{A0}all all all md5", "U+A0"),
         ("host all “ann” all reject", "U+201C"),
-        ("host all all all md5\rhost all all all trust", "control character 13"),
+        ("host all all all md5\rhost all all all trust", "contains a carriage return"),
         ("host all all all ldap ldapbindpasswd=a s3cret", "not NAME=VALUE"),
         ("host all all all ldapbindpasswd=s3cret", "invalid authentication method"),
         ("host all all all ldap ldapbindpasswd=********", "is masked"),
@@ -84,8 +84,8 @@ import Testing
 
     @Test func otherEncodingsEmptyFilesAndTheAgentsMapsAreRefused() {
         let rule = Array("local all all md5\n".utf8)
-        #expect(refusal([0xFF, 0xFE] + rule.flatMap { [$0, 0] }).contains("UTF-16"))
-        #expect(refusal(rule.flatMap { [0, $0] }).contains("UTF-16"))
+        #expect(refusal([0xFF, 0xFE] + rule.flatMap { [$0, 0] }).contains("save the file as UTF-8"))
+        #expect(refusal(rule.flatMap { [0, $0] }).contains("save the file as UTF-8"))
         #expect(refusal(rule + [0x23, 0xE9]).hasPrefix("hba, line 2: the line is not UTF-8"))
         #expect(refusal([]).hasPrefix("hba: the file contains no access rule"))
         for map in ["matriarch", "\"mem\"bers"] {

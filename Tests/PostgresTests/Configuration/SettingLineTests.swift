@@ -1,4 +1,5 @@
 import Config
+import Consensus
 import Lab
 import Platform
 import TestSupport
@@ -29,6 +30,16 @@ import Testing
         let path = directory.file("postgresql.conf")
         let lines = try SettingLine.flattened(SettingLine.all(in: path), of: path)
         #expect(lines.values["a.b"].map { $0 + "\n" } == told && lines.allSatisfy { $0.flaw == nil })
+    }
+
+    @Test func aQuotedValueIsReadBackFromOneLine() {
+        var random = SeededRandom(seed: 1)
+        let pieces = ["'", "\\", "\n", "\r", "#", " ", "n", "1", "é", "\u{301}"]
+        for count in 0..<500 {
+            let value = (0..<count % 8).compactMap { _ in pieces.randomElement(using: &random) }.joined()
+            let lines = SettingLine.lines(of: Array("a.b = \(value.asSettingValue)".utf8))
+            #expect(lines.map(\.valueBytes) == [Array(value.utf8)] && lines[0].flaw == nil)
+        }
     }
 
     @Test(arguments: ["\n", "\r\n"]) func aCommentStaysOnItsLine(_ end: String) {

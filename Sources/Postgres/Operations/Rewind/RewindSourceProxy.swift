@@ -45,7 +45,7 @@ final class RewindSourceProxy: @unchecked Sendable {
             filter.stop.cancel()
             thread.join()
         }
-        return try body("host='\(directory.escaped("\\'"))' port=\(port) user=relay dbname=relay")
+        return try body("host=\(directory.asConninfoValue) port=\(port) user=relay dbname=relay")
     }
 
     private func serve(_ listener: Int32) {

@@ -160,11 +160,10 @@ struct ClientSessionDrain {
             count: Int, open: [Substring]
         )
     {
-        let mark = sparing?.replacing(scalar: "'", with: "''")
         let question = """
             with client as (
                 select pid, state, xact_start, backend_xid, wait_event from pg_stat_get_activity(null)
-                where \(Self.isClient) \(mark.map { "and query <> '\($0)'" } ?? ""))
+                where \(Self.isClient) \(sparing.map { "and query <> \($0.asSQLLiteral)" } ?? ""))
             select count(*), string_agg(pid || ' ' || xact_start, ',') filter (where \(naming)),
                 count(case when \(condition) then pg_terminate_backend(pid) end)
             from client

@@ -180,8 +180,7 @@ private struct FileInspection {
 
     /// Quotes a path for a shell if necessary, and replaces each control character with a question mark.
     private static func quoted(_ path: String) -> String {
-        if path.allSatisfy({ $0.isLetter || $0.isNumber || "/._-+".contains($0) }) { return path }
         let shown = path.unicodeScalars.map { $0.properties.generalCategory == .control ? "?" : String($0) }
-        return shown.joined().shellQuoted
+        return shown.joined().shellWord
     }
 }
