@@ -19,8 +19,7 @@ extension Setting {
                 Postgres is paused for up to 20s. If the primary renews its lease in that time and no other \
                 member was promoted, Postgres continues and all sessions survive. If the time runs out or \
                 another member is promoted, Postgres is killed. 'suspend' requires synchronous replication \
-                and no watchdog_device; otherwise it acts like 'stop'. Clusters that were created before \
-                release 0.5 use 'stop'.
+                and no watchdog_device; otherwise it acts like 'stop'.
                 """),
         Setting(
             "heartbeat_interval", \.heartbeatInterval,

@@ -122,8 +122,7 @@ extension Setting {
                 cancel can make Postgres report a commit that the synchronous standbys do not have yet. The \
                 proxy cannot see which session is being cancelled, so it holds back replies until the \
                 standbys have the commits. If proxy_sessions is 'keep', the proxy decrypts even with \
-                'passthrough'. A change applies to new connections. A cluster that was created before \
-                release 0.6 has 'passthrough'.
+                'passthrough'. A change applies to new connections.
                 """),
         Setting(
             "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared,

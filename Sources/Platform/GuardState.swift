@@ -45,18 +45,16 @@ public struct GuardState: Hashable, Sendable {
     public let killedAt: Instant?
     public let ending: ShutdownAction
     /// Whether a kill is incomplete only because processes are blocked in the kernel. Each of them has
-    /// SIGKILL pending, so none can run Postgres code again. A guard of release 0.2 does not report this
-    /// flag.
+    /// SIGKILL pending, so none can run Postgres code again.
     public let isKillPending: Bool
     /// The time at which the guard kills Postgres after suspending it (with SIGSTOP) at `deadline`. It is nil
     /// if suspension is not allowed, so that Postgres is killed at `deadline`.
     public let suspensionEnd: Deadline?
     public let isSuspended: Bool
     /// The time until which Postgres was able to run under the lease that has expired. It is nil if no lease
-    /// has expired, and from a guard before release 0.6.
+    /// has expired.
     public let ranUntil: Instant?
-    /// Whether the guard's stderr, which Postgres inherits, has no room for more output. A guard before
-    /// release 0.6 does not report this flag.
+    /// Whether the guard's stderr, which Postgres inherits, has no room for more output.
     public let isLogFull: Bool
 
     /// Parses the guard's state from text of the form "mode=… epoch=… …". Returns nil if the text is
@@ -126,8 +124,7 @@ public enum GuardRequest: Hashable, Sendable {
     /// The Postgres shutdown mode for a `stop` request.
     public enum ShutdownMode: String, Sendable { case fast, immediate }
 
-    /// What the guard does to Postgres when the deadline passes without a renewal. A guard of release 0.4
-    /// always kills Postgres.
+    /// What the guard does to Postgres when the deadline passes without a renewal.
     public enum LeaseExpiryAction: Hashable, Sendable {
         case kill
         /// The guard suspends all Postgres processes with SIGSTOP, which may take up to `within`. It kills

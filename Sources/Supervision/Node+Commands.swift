@@ -7,12 +7,7 @@ extension Node {
         case .promoteCluster(_, _, asCopy: true) where mixedVersions != nil:
             // A leader of release 0.6 would not see that the promotion is for a copy.
             return refuse(request, mixedVersions ?? "")
-        case .switchover, .signalSwitchover, .promoteCluster: requests.willBeRepeated(request)
-        case .demoteCluster:
-            // Refuse the command while members run different releases. A leader that runs release 0.4 does
-            // not know this command, and would never answer.
-            if let mixedVersions, !view.refusesWrites { return refuse(request, mixedVersions) }
-            requests.willBeRepeated(request)
+        case .switchover, .signalSwitchover, .promoteCluster, .demoteCluster: requests.willBeRepeated(request)
         default: break
         }
         switch command.route {
@@ -81,8 +76,6 @@ extension Node {
     }
 
     mutating func handleAnswer(_ verdict: CommandAnswer, id: UInt64) {
-        var verdict = verdict
-        verdict.reasonCode = verdict.reasonCode ?? verdict.reason.map(ReasonCode.init(released:))
         if let request = requests.answered(id: id) { answer(request, verdict) }
     }
 

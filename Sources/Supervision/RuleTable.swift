@@ -134,7 +134,7 @@ extension RulePhase {
                 .returnVote,
                 .retireInstance, .shrinkVoters, .removeMember, .admit, .redescribe, .removeDead, .changeLease,
                 .growVoters, .changeRelays, .changeCascades, .repairSlots, .recordFormerSource,
-                .recordFollowers,
+                .recordFollowers, .migrateDocument,
                 .enforceAddresses, .noteAliases, .endAliases, .beginAliases, .noteCertificates, .stepTLS,
                 .retireKeys, .retirePasswords, .tendUpgrade, .tendArchive, .leaveUnready,
                 .impairedSwitchover, .primary,

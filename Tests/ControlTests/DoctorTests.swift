@@ -89,15 +89,6 @@ import Testing
         #expect(findings.first?.node == "pg2" && findings.first?.remedy == "matriarch explain pg2")
     }
 
-    @Test(
-        arguments: [("0.3.9", true), ("0.4.0", false), ("0.10.0", false), (nil, false)] as [(String?, Bool)])
-    func aFeatureWaitsForTheOldestAgent(version: String?, isRefused: Bool) {
-        var report = StatusReport(cluster: "main", node: "pg1")
-        report.members = ["pg1", "pg2"].map(healthy)
-        (report.members[0].agentVersion, report.members[1].agentVersion) = ("0.5.0", version)
-        #expect((report.refusal(of: "proxy_sessions", before: "0.4") != nil) == isRefused)
-    }
-
     @Test func aStandbyThatIsKeptBehindOnPurposeNeedsNoHands() {
         var report = StatusReport(cluster: "main", node: "pg1")
         report.writable = true

@@ -36,10 +36,7 @@ struct SystemdIncidentTests {
             let package = try cluster.package()
             for machine in members {
                 try machine.take(package)
-                try machine.take(SourceTree.root + "/etc/hooks/mail")
                 try machine.type("apt install ./matriarch_*.deb", within: .seconds(300))
-                // The package of release 0.5 lacks this example.
-                try machine.type("test -e \(examples)/mail || install mail \(examples)")
             }
             try cluster.start(members)
             try cluster.waitUntilWhole()

@@ -16,6 +16,7 @@ enum Hops {
 
     static func writeClasses(_ text: String = classes, in directory: TemporaryDirectory) throws {
         try Files.replaceDurably(directory.file("client-classes"), Array(text.utf8))
+        try Files.replaceDurably(directory.file("loopback-classes"), [])
     }
 
     static func settings(_ node: String, _ backend: Backend, keys: [String] = ["aa"])

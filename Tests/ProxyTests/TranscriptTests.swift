@@ -189,18 +189,6 @@ import Testing
         }
     }
 
-    @Test func aSessionFromRelease04IsNotKnownWellEnoughToMove() throws {
-        var payload = UpgradeState.Payload()
-        let old = "startup=\(payload.load([0, 0, 0, 9, 0, 3, 0, 0, 0])) client_frame=0,0,0 server_frame=0,0,0"
-        let first = try #require(
-            FollowedSessionRecord(KeyValueFields(old + " unanswered=0 status=73"), payload))
-        let text = first.pairs(&payload).map { "\($0)=\($1)" }.joined(separator: " ")
-        #expect(first.kept?.transcript.mayHaveMissedSettings == true)
-        #expect(
-            FollowedSessionRecord(KeyValueFields(text), payload)?.kept?.transcript.mayHaveMissedSettings
-                == true)
-    }
-
     @Test func aNameMayBeAParameter() {
         let statements = Self.parse("s", "select set_config($1, '', false)") + Self.parse("t", "select $1")
         for transcript in transcripts(statements + Self.bind("s", "app.a") + Self.bind("t", "app.b")) {

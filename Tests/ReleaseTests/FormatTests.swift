@@ -9,7 +9,7 @@ import Testing
 @Suite struct FormatTests {
     @Test(arguments: Recording.all)
     func whatWasWrittenIsReadWholeAndStillWritten(by recording: Recording) throws {
-        #expect(Set(recording.formatFiles).isSuperset(of: ["envelope.jsonl", "state.jsonl"]))
+        #expect(recording.formatFiles.contains("state.jsonl"))
         for file in recording.formatFiles {
             let format = try #require(Format.all.first { $0.file == file }, "nothing reads \(file)")
             let lines = try recording.lines(of: "formats/" + file)
@@ -28,7 +28,7 @@ import Testing
 
     /// The snapshot names what was added since. While it is empty, the recording has every case and optional.
     @Test func theNewestRecordingLacksOnlyWhatCameAfterIt() throws {
-        let newest = try #require(Recording.all.last)
+        let newest = Recording.newest
         let recorded = Format.all.filter { newest.formatFiles.contains($0.file) }
         let new = Format.all.filter { !newest.formatFiles.contains($0.file) }
         let values = try recorded.flatMap { try newest.lines(of: "formats/" + $0.file).map($0.decode) }

@@ -19,8 +19,8 @@ import Testing
         }
     }
 
-    @Test(arguments: Recording.complete)
-    func itIsReadWholeAndStillSaid(_ recording: Recording) throws {
+    @Test func itIsReadWholeAndStillSaid() throws {
+        let recording = Recording.newest
         let bytes = try payload(of: recording)
         let heard = try HelloFrame(payload: bytes)
         #expect(heard.agentVersion.hasPrefix(recording.release + "."))
@@ -31,7 +31,7 @@ import Testing
     }
 
     @Test func thisCodeSharesAProtocolWithTheNewestRelease() throws {
-        let theirs = try HelloFrame(payload: payload(of: try #require(Recording.complete.last)))
+        let theirs = try HelloFrame(payload: payload(of: .newest))
         #expect(theirs.versions.overlaps(Self.hello(of: MatriarchVersion.version).versions))
     }
 }

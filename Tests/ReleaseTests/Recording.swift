@@ -24,8 +24,11 @@ struct Recording: Sendable, CustomTestStringConvertible {
         .map { Recording(release: String($0)) }
         .sorted { $0.numbers.lexicographicallyPrecedes($1.numbers) }
 
-    /// Of 0.1 there are only envelopes and states, as the simulator had them.
-    static let complete = all.filter { $0.release != "0.1" }
+    /// Of 0.1 there are only states, as the simulator had them.
+    static let withStateDirectory = all.filter { $0.release != "0.1" }
+
+    /// The last release. Only its recording also has the messages, the hello and the surface.
+    static let newest = all[all.count - 1]
 
     var numbers: [Int] { release.split(separator: ".").compactMap { Int($0) } }
     var testDescription: String { release }

@@ -27,7 +27,7 @@ import Testing
         return try directory.load(member: "pg1")
     }
 
-    @Test(arguments: Recording.complete, [nil, "state.a", "state.b"])
+    @Test(arguments: Recording.withStateDirectory, [nil, "state.a", "state.b"])
     func theStateIsReadWhole(_ recording: Recording, without lost: String?) throws {
         try copy(recording)
         if let lost { try place.write("torn", to: "state/" + lost) }
@@ -46,7 +46,7 @@ import Testing
     }
 
     /// An agent that replaces another within one boot is bound by that one's promise.
-    @Test(arguments: Recording.complete)
+    @Test(arguments: Recording.withStateDirectory)
     func thePromiseIsKept(_ recording: Recording) throws {
         try copy(recording)
         let text = try SourceTree.read(recording.path("promise.json"))
@@ -57,7 +57,7 @@ import Testing
     }
 
     /// Release 0.2 had no rotations.
-    @Test(arguments: Recording.complete.filter { $0.release != "0.2" })
+    @Test(arguments: Recording.withStateDirectory.filter { $0.release != "0.2" })
     func aRotatedSecretAndPasswordAreFound(_ recording: Recording) throws {
         try copy(recording)
         let copy = place.file("state/rotated.secret")
@@ -74,7 +74,7 @@ import Testing
     }
 
     /// The journal passes over a line that it cannot read, so the lines are counted.
-    @Test(arguments: Recording.complete)
+    @Test(arguments: Recording.withStateDirectory)
     func theJournalIsReadWhole(_ recording: Recording) throws {
         try copy(recording)
         let lines = try recording.lines(of: "state/events.jsonl")

@@ -4,18 +4,15 @@ import Testing
 
 /// Nothing goes that a release has offered to users and their scripts. More may come.
 @Suite struct SurfaceTests {
+    private let recording = Recording.newest
+
     @Test func nothingThatWasReleasedIsGone() throws {
         let present = Set(try Surface.lines())
-        try #require(!Recording.complete.isEmpty)
-        for recording in Recording.complete {
-            let gone = try recording.lines(of: "surface.txt").filter { !present.contains($0) }
-            #expect(gone == [], "release \(recording.release) has these")
-        }
+        #expect(try recording.lines(of: "surface.txt").filter { !present.contains($0) } == [])
     }
 
     /// A part of `Surface` that finds nothing would record nothing, and then guard nothing.
-    @Test(arguments: Recording.complete)
-    func theRecordingHasEveryPart(_ recording: Recording) throws {
+    @Test func theRecordingHasEveryPart() throws {
         let parts = Set(try recording.lines(of: "surface.txt").map { $0.prefix { $0 != " " } })
         #expect(
             parts.isSuperset(of: [
@@ -26,8 +23,7 @@ import Testing
     }
 
     /// The kinds are found in the source's text; a real journal shows whether that search misses any.
-    @Test(arguments: Recording.complete)
-    func theRecordingHasTheKindsOfItsJournal(_ recording: Recording) throws {
+    @Test func theRecordingHasTheKindsOfItsJournal() throws {
         let kinds = try recording.lines(of: "state/events.jsonl").map {
             "event " + (try JSONDecoder().decode(LoggedEvent.self, from: Data($0.utf8)).kind)
         }

@@ -88,18 +88,17 @@ struct HangTests {
         #expect(cluster.traceTail.contains("hang_failover is off"))
     }
 
-    /// Row 10: its processes sit in the kernel. Unless the guard proves them doomed, the lease has to expire.
-    @Test(arguments: [true, false])
-    func aPrimaryWhoseDiskHangsIsReplacedAndNeverLeadsLikeThis(guardsTellDoom: Bool) throws {
-        let cluster = Cluster(3) { ($0.hangFailover, $0.guardsTellDoom) = (true, guardsTellDoom) }
+    /// Row 10: its processes sit in the kernel, and the guard proves that they can't run again.
+    @Test func aPrimaryWhoseDiskHangsIsReplacedAndNeverLeadsLikeThis() throws {
+        let cluster = Cluster(3) { $0.hangFailover = true }
         expectWhole(cluster, within: .seconds(60))
         let old = try #require(cluster.primary)
         cluster.hangStorage(old)
         let time = cluster.run(within: .seconds(60)) { ($0.primary ?? old) != old }
-        #expect(try #require(time) < .seconds(guardsTellDoom ? 12 : 20), "\(cluster.traceTail)")
+        #expect(try #require(time) < .seconds(12), "\(cluster.traceTail)")
         #expect(cluster.isPostgresAlive(old), "without a death that is not proven this shows nothing")
         cluster.run(for: .seconds(60))
-        #expect(cluster.lastCause == (guardsTellDoom ? .givenUp : .leaderLost))
+        #expect(cluster.lastCause == .givenUp)
         #expect(!cluster.leads(old))
         #expect(cluster.isPostgresAlive(old))
         cluster.hangStorage(old, false)

@@ -207,18 +207,17 @@ import Testing
         #expect(scene.cluster.violation == nil)
     }
 
-    enum Obstacle: CaseIterable { case setting, modeOff, oldGuard, modeJustChanged, restart, switchover }
+    enum Obstacle: CaseIterable { case setting, modeOff, modeJustChanged, restart, switchover }
 
     @Test(arguments: Obstacle.allCases) func otherPrimariesAreNotSuspended(_ obstacle: Obstacle) throws {
         let scene = try Scene { options in
-            (options.suspendsPrimary, options.guardsSuspend) = (obstacle != .setting, obstacle != .oldGuard)
+            options.suspendsPrimary = obstacle != .setting
             if obstacle == .modeOff { options.synchronousMode = .off }
         }
         let (cluster, primary) = (scene.cluster, scene.primary)
         var bulk = Bulk()
         switch obstacle {
         case .setting, .modeOff: break
-        case .oldGuard: #expect(primary.agent.node?.leaseFinding?.text.contains("earlier release") == true)
         case .modeJustChanged:
             var change = SettingsChange()
             change.mode = .off

@@ -10,7 +10,7 @@ import Testing
         let first: World
         let second: World
 
-        /// - Parameter gap: 0 promotes as release 0.5 and plain PostgreSQL do.
+        /// - Parameter gap: 0 promotes as plain PostgreSQL does.
         init(members: Int = 3, gap: Timeline = 10) throws {
             first =
                 Cluster(members) {

@@ -83,18 +83,25 @@ import Testing
         #expect(verdict(stage, change) == .tryAgain, "a is not open")
     }
 
-    @Test func nobodyLosesSettingsWhoseVersionIsNotKnown() {
+    @Test func aValueThatIsSetAgainCountsAsChosen() {
+        let stage = cluster { $0.schema = 0 }
+        open(stage)
+        var change = SettingsChange()
+        change.suspendsPrimary = false
+        stage.feed(.requested(1, .configure(change)))
+        stage.pass(.seconds(1), hearing: false)
+        #expect(stage.node?.document?.unstoredSettings == [.proxyTLS])
+    }
+
+    @Test func onlyAnotherVersionBarsAChangeAndNotAnAbsentMember() {
         var change = SettingsChange()
         change.set = [PostgresSetting("work_mem", "8MB")]
-        #expect(verdict(cluster(), change) == .accepted)
-        #expect(verdict(cluster(answering: ["b"]), change) == .accepted, "each release keeps parameters")
-        var newest = change
-        newest.suspendsPrimary = true
-        for (answering, expected) in [(["b", "c"], CommandAnswer.Verdict.accepted), (["b"], .tryAgain)] {
-            let stage = cluster(answering: answering.map { MemberID($0) })
-            open(stage)
-            #expect(verdict(stage, newest) == expected, "\(answering) were heard")
-        }
+        #expect(verdict(cluster(answering: ["b"]), change) == .accepted)
+        var shared = change
+        shared.suspendsPrimary = true
+        let stage = cluster(answering: ["b"])
+        open(stage)
+        #expect(verdict(stage, shared) == .accepted)
         var older = Self.standby
         older.agentVersion = "0"
         #expect(verdict(cluster(older), change) == .refused)

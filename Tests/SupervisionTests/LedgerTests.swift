@@ -66,7 +66,7 @@ import Testing
         node.persist()
         #expect(node.durable.sequence > 0)
         let verdict = PeerMessage(
-            cluster: nil, body: .rolledBack(RollbackNotice(nonce: 5, reached: 100, isLed: false)))
+            cluster: nil, body: .rolledBack(RollbackNotice(nonce: 5, reached: 100, isLed: false, term: 4)))
         node.receive(verdict, from: stage.sender("b"), at: SenderConnectionInfo(), on: nil)
         let written = node.effects.compactMap { effect -> UInt64? in
             if case .persist(let state, _) = effect { state.sequence } else { nil }

@@ -65,18 +65,16 @@ import Testing
         }
         let revision = node.slots.telling.revision
         #expect(try told(when: [revision, 0]).logical.count == 100)
-        // An agent of release 0.2 reports none.
-        #expect(try told(when: [revision, nil]).logical.count == 100)
         let brief = try told(when: [revision, revision])
         #expect(brief.logical.isEmpty && brief.era == nil && brief.revision == revision)
     }
 
-    @Test func failoverSlotsAreKeptFromRelease02AndItsListDropsNone() throws {
+    @Test func theSeparateFailoverSlotsOfRelease06AreListed() throws {
+        var report = try told([slot("a")])
+        report.failover = [slot("f", at: 200, isFailover: true)]
         let copies = [slot("a"), slot("f", isFailover: true)]
-        let report = try told([slot("a"), slot("f", at: 200, isFailover: true)])
-        #expect(report.logical.map(\.name) == ["a"])
-        #expect(PrimarySlotList(report, timeline: 1).care(atPromotionOf: copies).advance.map(\.slot) == ["f"])
-        #expect(PrimarySlotList(SlotReport(era: "e1"), timeline: 1).care(atPromotionOf: copies).drop == ["a"])
+        let plan = PrimarySlotList(report, timeline: 1).care(atPromotionOf: copies)
+        #expect(plan.advance.map(\.slot) == ["f"] && plan.drop.isEmpty)
     }
 
     @Test func aPromotionDropsCopiesOfOtherSlotsAndLeavesAUsersOwn() throws {

@@ -54,10 +54,9 @@ extension Stage {
         case "join": join(command, member)
         case "claim": claim(command, member)
         case "founder":
-            var hello = BootstrapGreeting(
+            let hello = BootstrapGreeting(
                 member: Words(command).peer(member), expected: try command.number("expect"),
                 isBlank: !command.has("not-blank"))
-            hello.knowsSecurity = command.has("release-0.2") ? nil : true
             deliver(.founder(hello), from: sender(member))
         case "proposal":
             let proposal = Founders.proposal(
@@ -77,7 +76,7 @@ extension Stage {
         case "rolled-back":
             let verdict = RollbackNotice(
                 nonce: try Words(command).optional("nonce") ?? 5, reached: try command.number("reached"),
-                isLed: command.has("led"))
+                isLed: command.has("led"), term: node?.term)
             deliver(.rolledBack(verdict), from: sender(member))
         case "copy": speakAsCopy(command, of: member)
         case "refused-as-copy": deliverDuplicateVerdict(command, from: member)
@@ -425,7 +424,6 @@ extension Stage {
         var request = JoinRequest(
             member: joining, systemIdentifier: command["system"].flatMap { UInt64($0) })
         request.postgresMajor = command["postgres"].flatMap { Int($0) }
-        request.knowsSecurity = command.has("release-0.2") ? nil : true
         deliver(
             .join(request),
             from: Sender(

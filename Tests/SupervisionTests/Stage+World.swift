@@ -189,6 +189,7 @@ extension Stage {
         var beacon = PrimaryAnnouncement(term: word.term, sequence: sequence)
         if word.opened || word.isOpening { beacon.primary = (newer ?? node?.document)?.primary }
         beacon.opened = word.opened
+        beacon.isConfigured = word.opened
         beacon.checkpointTimeline = word.lacksCheckpoint ? nil : beacon.primary?.timeline
         beacon.position = word.position
         beacon.copiers = word.copiers

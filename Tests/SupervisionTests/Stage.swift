@@ -107,9 +107,6 @@ final class Stage {
         said = []
         try perform(command)
         if let node { digest?.addReports(of: node, at: now) }
-        if let unfit = node?.unfitToTakeOver, unfit.code != ReasonCode(released: unfit.text) {
-            complaints.append("release 0.4 would misread '\(unfit.text)'")
-        }
         return lines.joined(separator: "\n")
     }
 

@@ -123,7 +123,7 @@ struct Words {
     private func addOrigins(to document: inout ClusterDocument) {
         if command.has("tls-by-default") {
             var security = SecurityConfiguration(key: "k")
-            (security.wantsTLS, security.isTLSByDefault, security.tls) = (true, true, .required)
+            (security.wantsTLS, security.tls) = (true, .required)
             document.security = security
         }
         if let location = command["backups"] {
@@ -136,6 +136,7 @@ struct Words {
         if command.has("superseded") { document.successorSite = document.followers.first }
         if command.has("was-demoted") { document.sourceSince = 1 }
         if command.has("reset") { document.walResetEpoch = document.primary?.epoch }
+        if command.has("unmigrated") { document.schema = 0 }
         document.formerSource = command.has("promoted-by-0.4") ? nil : document.formerSource ?? []
     }
 
@@ -395,6 +396,9 @@ struct Words {
             frozenTerm: 0, agentVersion: command["release"] ?? "1")
         report.position = try command["at"].map(position)
         report.unfit = command["unfit"]
+        if report.unfit != nil { report.unfitCode = .other }
+        if command.has("chose-nothing") { report.chosenSettings = [] }
+        if let key = command["chose"] { report.chosenSettings = [key] }
         report.systemIdentifier = try optional("system")
         report.upgrade = command["relinked"].map {
             StandbyUpgradeProgress(id: $0, isRelinked: true, failure: nil)

@@ -148,8 +148,7 @@ public final class ClusterNode: Sendable {
         }
     }
 
-    /// Many nodes share this machine, so each is tuned as a small one unless its settings say otherwise. A
-    /// variable does that, because release 0.2 refuses a key in the file that it does not know.
+    /// Many nodes share this machine, so each is tuned as a small one unless its settings say otherwise.
     private var variables: [String: String] {
         var variables = [Processes.marker: directory + "/"]
         if Files.exists(preloadedLibrary) { variables["LD_PRELOAD"] = preloadedLibrary }

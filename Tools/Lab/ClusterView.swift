@@ -20,7 +20,6 @@ public struct ClusterView: Decodable, Sendable {
         public var tags: [String]
         public var unprotectedSlots: [String]
         public var upstream: String?
-        /// Both are nil in the status of a release before 0.4.
         public var ready: Bool?
         public var notReady: [Fault]?
 

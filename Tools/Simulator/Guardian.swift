@@ -58,7 +58,7 @@ final class Guardian {
         var report = GuardReport(
             epoch: epoch, deadline: deadline, highestDisarmed: highestDisarmed,
             isPostgresAlive: machine.postgres.isAlive, lastExit: lastExit)
-        report.isKillPending = machine.postgres.isStuck && world.options.guardsTellDoom
+        report.isKillPending = machine.postgres.isStuck
         (report.suspensionEnd, report.isSuspended) = (suspensionEnd, isSuspended)
         if epoch == nil || isSuspended { report.ranUntil = ranUntil }
         return report
@@ -88,7 +88,7 @@ final class Guardian {
         deadline = newEpoch == epoch ? max(deadline, newDeadline) : newDeadline
         (epoch, newestEpoch) = (newEpoch, newEpoch)
         world.observe(.guardArmed(machine, newEpoch))
-        self.suspends = suspends && world.options.guardsSuspend
+        self.suspends = suspends
         if isSuspended { wake(for: newEpoch) }
         wakeAtDeadline()
     }

@@ -111,7 +111,7 @@ public struct Options: Hashable, Sendable {
     public var hasSource = false
     /// A second site begins as a standby cluster of this one, and an operator moves the writes between them.
     public var hasSecondSite = false
-    /// How many timeline numbers the promotion of a site leaves out. With none, as in release 0.5 and in
+    /// How many timeline numbers the promotion of a site leaves out. With none, as in
     /// plain PostgreSQL, two sites often take the same number.
     public var timelineGap: Timeline = 10
     public var synchronousMode = SyncQuorum.Mode.off
@@ -126,12 +126,8 @@ public struct Options: Hashable, Sendable {
     public var hangFailover = false
     /// Nil for the default.
     public var hangTimeout: Duration?
-    /// The guards tell when killed processes only wait for the kernel. Those of release 0.2 do not.
-    public var guardsTellDoom = true
     /// `lease_expiry = suspend`.
     public var suspendsPrimary = false
-    /// The guards of release 0.4 kill instead.
-    public var guardsSuspend = true
     /// How often a suspension meets a fork, and how often a stray SIGCONT.
     public var suspensionMishaps = 0.0
     /// `proxy_sessions = keep`.
@@ -196,7 +192,6 @@ extension Options {
         options.drawPostgres(&random)
         options.drawFaults(&random)
         options.hangFailover = random.chance(0.6)
-        options.guardsTellDoom = seed % 4 != 1
         options.drawDurability(seed: seed)
         options.drawOverrides(seed: seed)
         options.drawRegions(seed: seed)
@@ -237,7 +232,7 @@ extension Options {
 
     private mutating func drawSuspension(seed: UInt64) {
         var random = SeededRandom(seed: seed ^ 0x5355_5350)
-        (suspendsPrimary, guardsSuspend) = (random.chance(0.8), guardsTellDoom)
+        suspendsPrimary = random.chance(0.8)
         suspensionMishaps = random.chance(0.5) ? 0.3 : 0
         guard faultInterval != nil, random.chance(0.4) else { return }
         for fault in [Fault.cutEverything, .pauseStandbys] {

@@ -22,8 +22,7 @@ public struct BackupListReport: Hashable, Codable, Sendable {
     public var failure: String?
     public var archiveFailure: String?
     public var overdue: String?
-    /// The timelines that copies of the cluster have archived into the repository; nil if the report comes
-    /// from an agent of release 0.3.
+    /// The timelines that copies of the cluster have archived into the repository.
     public var foreignTimelines: [Timeline]?
     /// The major version of the Postgres that currently writes into the repository; nil if the repository
     /// does not know that version yet.

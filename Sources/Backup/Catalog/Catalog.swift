@@ -30,7 +30,7 @@ public struct BackupCatalog: Hashable, Sendable {
         /// True if a restore test found that files which this backup needs are missing or damaged; nil
         /// otherwise.
         public var isBroken: Bool?
-        /// The major version of Postgres; nil if the value was sent by an agent of release 0.3.
+        /// The major version of Postgres.
         public var major: Int?
         /// Whether the backup lies on the cluster's timeline history. It is false if the backup includes WAL
         /// that was abandoned in a failover.
@@ -72,7 +72,7 @@ public struct BackupCatalog: Hashable, Sendable {
         public var to: RestorablePoint
         /// The timeline that a restore into this range uses as its recovery target timeline.
         public var timeline: Timeline
-        /// The major version of Postgres; nil if the value was sent by an agent of release 0.3.
+        /// The major version of Postgres.
         public var major: Int?
     }
 

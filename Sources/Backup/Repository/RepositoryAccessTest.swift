@@ -54,8 +54,7 @@ public struct RepositoryAccessTest: Hashable, Codable, Sendable {
     /// again.
     public var absent: [String] = []
 
-    /// Whether the first or the second repository is tested; nil, which means the first, if the request comes
-    /// from an agent of release 0.3.
+    /// Whether the first or the second repository is tested. Nil means the first.
     private let rank: RepositoryOrdinal?
 
     public init(_ policy: BackupPolicy, as rank: RepositoryOrdinal = .first) {

@@ -6,8 +6,7 @@ public import Supervision
 public struct RestoreSource: Hashable, Codable, Sendable {
     public var location: String
     public var stanza: String
-    /// Whether this is the cluster's first or second repository; nil if the value comes from an agent of
-    /// release 0.3.
+    /// Whether this is the cluster's first or second repository.
     public var rank: RepositoryOrdinal?
     /// The location of the cluster's other repository. It is nil if the cluster has only one, or if the
     /// operator chose a repository with `--from`.
@@ -21,8 +20,7 @@ public struct RestoreSource: Hashable, Codable, Sendable {
     private var forks: [WALPosition] = []
     /// The cluster's current timeline; nil if the restore runs without a cluster.
     private var timeline: Timeline?
-    /// The system identifiers that the cluster has had across major upgrades; nil if the value comes from an
-    /// agent of release 0.3.
+    /// The system identifiers that the cluster has had across major upgrades.
     private var systems: [UInt64]?
     /// The location of the Postgres programs for the target version of the last major upgrade; nil if no
     /// upgrade is recorded. After a rollback, the cluster itself does not run these programs, but that

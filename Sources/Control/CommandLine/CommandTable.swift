@@ -402,8 +402,7 @@ public enum CommandTable {
     ]
 
     /// The internal requests that the `matriarch` program sends to the agent, and that a user cannot type.
-    /// The dry run of a membership change is a separate request, so that an older agent that does not support
-    /// dry runs can never mistake it for the real change.
+    /// The dry run of a membership change is a separate request, which the program of release 0.6 sends too.
     static let requests = [
         CommandDefinition(
             id: .memberPreview, summary: "Internal: preview the removal of a member or of its vote.",

@@ -62,11 +62,6 @@ package struct DataDirectoryCopySettings {
                 let plain = lines.map { $0.replacing(#/  # line \d+$/#, with: "") }
                 try Files.replaceDurably(file, Array(AccessFileGenerator.text(plain).utf8))
             }
-            // These two files are written for scripts that were made for release 0.3, and pass them to
-            // `matriarch access set`.
-            for (name, lines) in [("origin_hba.conf", rules), ("origin_ident.conf", try maps())] {
-                try Files.replaceDurably(copy.data(name), Array(AccessFileGenerator.text(lines).utf8))
-            }
         }
         if Files.exists(automatic) {
             try Files.replaceDurably(automatic, try Self.text(of: [automatic], without: Self.originKeys))

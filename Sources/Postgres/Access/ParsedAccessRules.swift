@@ -144,8 +144,6 @@ extension AccessPolicy {
         return AccessPolicy(rules: rules, ident: ident, dependsOnAddress: parsed.dependsOnAddress)
     }
 
-    public var namesHosts: Bool { (try? HBARule.all(in: rules))?.contains { $0.hostName != nil } == true }
-
     /// Whether some client may log in over TCP without encryption. It is true, as a precaution, if the rules
     /// cannot be parsed.
     public var allowsClearText: Bool {

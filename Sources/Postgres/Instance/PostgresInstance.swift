@@ -117,9 +117,6 @@ public struct PostgresInstance: Hashable, Sendable {
     var pauseMarker: String { dataDirectory + ".paused" }
     /// The path of the file that records damaged pages in the local data (see `DamageRecord`).
     var damageFile: String { dataDirectory + ".damage" }
-    /// The directory in which release 0.2 kept this node's configuration files during a rewind or a clone. A
-    /// clone recovers any files that are left in this directory.
-    package var keptDirectory: String { dataDirectory + ".wal" }
 
     /// The kinds of task that work in a temporary directory next to the data directory. The agent removes the
     /// temporary directory when the task is finished.
@@ -133,7 +130,7 @@ public struct PostgresInstance: Hashable, Sendable {
     package var pathsBesideData: [String] {
         [
             previousDirectory, unfinishedDirectory, adoptedDirectory, tornMarker, divergedDirectory,
-            keptDirectory, pauseMarker, damageFile,
+            pauseMarker, damageFile,
         ]
             + ScratchDirectoryKind.allCases.map(directory(of:))
     }

@@ -125,8 +125,7 @@ struct ClientAliasFiles {
         var path = ordinary.path
         do throws(Failure) {
             var classes = try ordinary.value()
-            // The file `loopback-classes` may be missing, because an agent of release 0.4 does not write it.
-            if let node, LoopbackClientAliases.covers(client), Files.exists(loopback.path) {
+            if let node, LoopbackClientAliases.covers(client) {
                 path = loopback.path
                 let members = try loopback.value().members
                 guard members.isEmpty || members[node] != nil else {

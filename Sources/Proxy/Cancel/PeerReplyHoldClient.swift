@@ -6,8 +6,7 @@ internal import Platform
 ///
 /// The other proxy answers `H` once the hold is in force. To end the hold, the asking proxy sends one byte,
 /// the `ReplyHold.Outcome`, optionally followed by a later `mark` (the ID of a snapshot of the primary's
-/// backends). Release 0.4 ignores the later mark, which is safe, because the first mark only makes it hold
-/// more sessions.
+/// backends).
 struct ReplyHoldRequest: Equatable {
     static let code: UInt32 = 80_877_199
     static let length = 24

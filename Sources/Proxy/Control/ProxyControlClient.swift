@@ -37,7 +37,7 @@ public final class ProxyControlClient {
     private var timer: TimerID?
     private var directives: [ProxyPurpose: ProxyDirective] = [:]
     /// The settings for forwarding clients between proxies; nil if they are not needed. They are sent before
-    /// each directive, because a proxy that has just been upgraded from release 0.2 does not have them.
+    /// each directive.
     public var hopSettings: ProxyForwardingSettings? {
         didSet {
             guard hopSettings != oldValue else { return }

@@ -66,9 +66,7 @@ enum ProxyControlMessage: Equatable {
         case "route":
             guard let route = ProxyRoute(fields: KeyValueFields(rest)) else { return nil }
             self = .directive(.route(route))
-        // "aliased" is a separate first word, and not a field of the route, so that a proxy of release 0.2
-        // rejects the route. It would ignore an unknown field, and hide the clients' addresses from
-        // pg_hba.conf.
+        // Release 0.6 knows "aliased" only as a separate first word, and not as a field of the route.
         case "aliased":
             let (second, fields) = Self.split(rest)
             guard second == "route", var route = ProxyRoute(fields: KeyValueFields(fields)) else {

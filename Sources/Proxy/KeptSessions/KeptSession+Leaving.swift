@@ -63,7 +63,7 @@ extension KeptSession {
     /// knows none.
     var knownObstacle: SessionObstacle? {
         if isReplication { return .replication }
-        if flow.isCountUnreliable || transcript.mayHaveMissedSettings { return .unreadable }
+        if flow.isCountUnreliable { return .unreadable }
         if transcript.prepared.isIncomplete { return .tooLarge }
         if flow.isLoggedIn, !transcript.login.canBeRepeated { return .login }
         if keeper.rotations.haveBothGrown(since: rotations) { return .rotated }

@@ -154,7 +154,7 @@ public struct ProxySessionCommand: Equatable, Sendable {
     }
 
     /// The order as text for the proxy's control socket. `park` is encoded as a survey with an extra field,
-    /// so a proxy of release 0.4 treats it as a plain survey.
+    /// which is the only form that release 0.6 knows.
     public var text: String {
         var text = "step=\(step.word) epoch=\(epoch) timeout=\(timeout.nanoseconds)"
         if step == .park { text += " park=1" }

@@ -20,7 +20,7 @@ struct KeptSessionRecord {
     var flags: [(name: String, isSet: Bool)] {
         [
             ("tls", isEncrypted), ("challenged", transcript.login.wasChallenged),
-            ("incomplete", transcript.settings.isIncomplete), ("unread", transcript.mayHaveMissedSettings),
+            ("incomplete", transcript.settings.isIncomplete),
             ("failed", transcript.isBatchFailed), ("unlisted", transcript.prepared.isIncomplete),
         ]
     }
@@ -30,11 +30,6 @@ struct KeptSessionRecord {
             items.sorted { $0.lexicographicallyPrecedes($1) }.map { payload.load($0) }.joined(separator: ",")
         }
         let calls = transcript.namingStatements.flatMap { name, calls in calls.map { (name, $0) } }
-        // The `naming` list is written for release 0.4, which reads it instead of the `calls` list.
-        let naming = calls.compactMap { name, call -> [UInt8]? in
-            guard case .parameter(let number) = call.name.parts.first else { return nil }
-            return UInt32(clamping: number).bigEndianBytes + name
-        }
         let unnamed =
             switch transcript.unnamed {
             case .known(let parse): list([parse])
@@ -43,7 +38,7 @@ struct KeptSessionRecord {
         return [
             ("startup", list([startup])),
             ("unnamed", unnamed),
-            ("names", list(transcript.settings.names)), ("naming", list(naming)),
+            ("names", list(transcript.settings.names)),
             ("parameters", list(transcript.parameters.values)),
             ("server_key", list([serverKey])), ("exchange", list([transcript.login.exchange])),
             ("proof", list([transcript.login.proof?.base64 ?? []])),
@@ -75,9 +70,8 @@ struct KeptSessionRecord {
         transcript.settings.names = Set(list("names"))
         transcript.settings.isIncomplete = flags.contains("incomplete")
         transcript.settings.hazards = SessionStateHazards(rawValue: fields.number("hazards") ?? 0)
-        let words = list("words").first.flatMap(WordFilter.init)
-        transcript.scanner.words = words ?? WordFilter()
-        transcript.mayHaveMissedSettings = words == nil || flags.contains("unread")
+        guard let words = list("words").first.flatMap(WordFilter.init) else { return nil }
+        transcript.scanner.words = words
         rotations = CredentialRotationCounts(text: fields["rotations"])
         for entry in list("calls") {
             let parts = entry.split(separator: 0, omittingEmptySubsequences: false)

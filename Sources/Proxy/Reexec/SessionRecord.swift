@@ -17,7 +17,7 @@ struct SessionRecord: Equatable, Sendable {
     }
 
     var client: Int32
-    /// The client's address. It is nil in a record from release 0.2, in which all clients connected directly.
+    /// The client's address.
     var peer: SocketAddress?
     var arrival: ForwardedClientOrigin?
     /// The bytes that the client has sent and that have not been answered yet. They are saved only for a

@@ -70,8 +70,7 @@ public struct ArchiveStatus: Hashable, Codable, Sendable {
     public var upTo: WALPosition?
     /// The reason why archiving is failing; nil if it works or has only just begun to fail.
     public var failure: String?
-    /// How far the archive is behind the primary. It is nil until the primary has first checked the archive,
-    /// and if the primary runs release 0.3.
+    /// How far the archive is behind the primary. It is nil until the primary has first checked the archive.
     public var lag: ArchiveLag?
 
     private enum CodingKeys: String, CodingKey {

@@ -39,21 +39,12 @@ extension Node {
         switch change {
         case .policy(nil), .second(nil): return nil
         case .policy(let policy?):
-            return refusal(of: policy.repository, as: .first, document) ?? olderAgentRefusal(document)
+            return refusal(of: policy.repository, as: .first, document)
         case .second(let repository?):
             guard document.backup != nil else {
                 return .refused(
                     "a second backup repository can't be added, because the cluster has no "
                         + "first repository")
-            }
-            let older = document.members.first { member in
-                member.kind == .data && peers.report(of: member.id).map { $0.report.isProven == nil } == true
-            }
-            if let older {
-                return .refused(
-                    "\(older.id) runs a Matriarch version that can't write to a second "
-                        + "repository: first upgrade all members to "
-                        + settings.agentVersion)
             }
             return refusal(of: repository, as: .second, document)
         case .found(_, let location), .verified(_, let location):

@@ -37,3 +37,17 @@ public struct CommandOutputLine: Hashable, Sendable {
     public static func plain(_ text: String) -> Self { Self(text: text, isWarning: false) }
     public static func warning(_ text: String) -> Self { Self(text: text, isWarning: true) }
 }
+
+/// In JSON, an answer line is the string that is printed. A warning is recognized by its prefix.
+extension CommandOutputLine: Codable {
+    private static let mark = "warning: "
+
+    public var printed: String { isWarning ? Self.mark + text : text }
+
+    public init(from decoder: any Decoder) throws {
+        let line = try String(from: decoder)
+        self = line.hasPrefix(Self.mark) ? .warning(String(line.dropFirst(Self.mark.count))) : .plain(line)
+    }
+
+    public func encode(to encoder: any Encoder) throws { try printed.encode(to: encoder) }
+}

@@ -96,7 +96,7 @@ public struct CommandAnswer: Hashable, Codable, Sendable {
     /// The expected write downtime, in seconds. It is set only in the answer to a dry run of a switchover.
     public var downtimeSeconds: Double?
     /// For a change of settings, the parameters whose new values need a restart of Postgres. It is nil for
-    /// other commands, and in the answers of earlier releases.
+    /// other commands.
     public var needsRestart: [String]?
 
     /// The lines of `content` as they are printed, with a prefix before each warning.

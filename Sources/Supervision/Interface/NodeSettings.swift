@@ -79,6 +79,8 @@ public struct NodeSettings: Hashable, Sendable {
     /// The pg_hba rules found in an existing data directory that this node adopts. A cluster that this node
     /// bootstraps starts with these rules.
     public var adoptedAccess: AccessPolicy?
+    /// The cluster-wide settings that an operator has changed, according to this node's event journal.
+    public var changedSettings: [SharedSetting] = []
 
     public init(
         member: Member, clusterName: String, seeds: [PeerAddress], bootstrapExpect: Int?,

@@ -76,15 +76,6 @@ extension Node {
                 + "postgresql-\(ours) on \(joining.id). If that node also has a version newer than "
                 + "\(ours), set postgres_bin_directory to the bin directory of PostgreSQL \(ours)"
         }
-        if request.knowsSecurity != true, !isKnown {
-            return "matriarchd on \(joining.id) is too old. Install Matriarch \(settings.agentVersion) "
-                + "on \(joining.id)"
-        }
-        if request.knowsSources != true, document.source != nil {
-            return
-                "matriarchd on \(joining.id) does not support standby clusters. Install Matriarch "
-                + "\(settings.agentVersion) on \(joining.id)"
-        }
         if document.wasRemoved(Sender(member: joining.id, instance: joining.instance, nonce: sender.nonce)) {
             return
                 "\(joining.id) was removed from this cluster. To join again as a new member, stop "

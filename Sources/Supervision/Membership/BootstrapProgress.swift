@@ -31,8 +31,7 @@ struct BootstrapProgress: Sendable {
     /// true, and not set otherwise.
     func blankFounders(expecting count: Int, withSource: Bool) -> [Member] {
         hellos.map(\.hello).filter {
-            $0.isBlank && $0.knowsSecurity == true && $0.expected == count
-                && $0.hasSource ?? false == withSource
+            $0.isBlank && $0.expected == count && $0.hasSource ?? false == withSource
         }.map(\.member)
     }
 

@@ -23,7 +23,6 @@ extension Node {
 
     mutating func seekFounders(_ expected: Int) {
         var hello = BootstrapGreeting(member: ownRecord, expected: expected, isBlank: isBlank)
-        hello.knowsSecurity = true
         if settings.source != nil { hello.hasSource = true }
         if !settings.seeds.isEmpty {
             emit(.send(PeerMessage(cluster: nil, body: .founder(hello)), to: .everyone))

@@ -45,7 +45,6 @@ extension Node {
     private mutating func askToJoin() {
         var request = JoinRequest(member: ownRecord, systemIdentifier: postgres.report?.systemIdentifier)
         request.postgresMajor = settings.postgresMajor
-        (request.knowsSecurity, request.knowsSources) = (true, true)
         send(.join(request), to: .everyone)
     }
 

@@ -34,7 +34,6 @@ extension Node {
         let others = document.servers.filter { $0.id != me }
         if let refusal = refusalToEndPause(of: others.map(\.id)) { return refusal }
         if let refusal = others.lazy.compactMap(refusalToRelease).first { return refusal }
-        if let refusal = olderAgentRefusal(document) { return refusal }
         let standbys = others.filter { $0.kind == .data }.map(\.id.name)
         let lines =
             ["\(me) becomes a plain primary"]

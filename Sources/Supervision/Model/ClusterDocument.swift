@@ -76,14 +76,16 @@ public struct ClusterDocument: RegisterDocument {
         var keepsOperatorPassword: Bool?
         /// The setting `maximum_replay_time` in milliseconds. Nil means the default, and 0 means off.
         var maximumReplayMilliseconds: Int64?
-        /// Whether the setting `lease_expiry` is `suspend`. Nil means `stop`.
+        /// Whether the setting `lease_expiry` is `suspend`. Until the migration, nil acts as `stop`.
         var suspendsPrimary: Bool?
-        /// Whether the proxies terminate TLS. Nil means that the setting `proxy_tls` is `passthrough`.
+        /// Whether the proxies terminate TLS. Until the migration, nil acts as `passthrough`.
         var terminatesTLS: Bool?
         /// It is nil until an agent of release 0.7 has promoted a member.
         var timelineNaming: TimelineNaming?
         /// The Raft term of the last promotion of a member whose WAL was reset. It is nil if there was none.
         var walResetEpoch: Term?
+        /// See `ClusterDocument.schema`.
+        var schema: Int?
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
     }
@@ -211,8 +213,7 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].postgresSettings ?? [] }
         set { cell[0].postgresSettings = newValue.isEmpty ? nil : newValue }
     }
-    /// The cluster's access rules and keys. It is nil in a cluster that was created by release 0.2, until an
-    /// operator enables a security feature.
+    /// The cluster's access rules and keys. It is nil in a document of release 0.2, until the migration.
     public var security: SecurityConfiguration? {
         get { cell[0].security }
         set { cell[0].security = newValue }
@@ -283,7 +284,7 @@ public struct ClusterDocument: RegisterDocument {
     /// Whether the proxies terminate their clients' TLS connections, instead of passing TLS through.
     public var terminatesTLS: Bool {
         get { cell[0].terminatesTLS ?? false }
-        set { cell[0].terminatesTLS = newValue ? true : nil }
+        set { cell[0].terminatesTLS = newValue }
     }
     /// The external cluster from which this standby cluster replicates. It is nil in an ordinary cluster, and
     /// becomes nil when the promotion of a standby cluster succeeds.
@@ -361,7 +362,7 @@ public struct ClusterDocument: RegisterDocument {
     }
     public var suspendsPrimary: Bool {
         get { cell[0].suspendsPrimary ?? false }
-        set { cell[0].suspendsPrimary = newValue ? true : nil }
+        set { cell[0].suspendsPrimary = newValue }
     }
     var timelineNaming: TimelineNaming? {
         get { cell[0].timelineNaming }
@@ -371,6 +372,18 @@ public struct ClusterDocument: RegisterDocument {
     var walResetEpoch: Term? {
         get { cell[0].walResetEpoch }
         set { cell[0].walResetEpoch = newValue }
+    }
+
+    /// The number of the document's shape, which the rule `migrate-document` raises. It is 0 in a document
+    /// that release 0.6 or an earlier one created.
+    var schema: Int {
+        get { cell[0].schema ?? 0 }
+        set { cell[0].schema = newValue }
+    }
+    /// The settings for which the document stores no value, although their default has changed.
+    var unstoredSettings: [SharedSetting] {
+        (cell[0].suspendsPrimary == nil ? [.leaseExpiry] : [])
+            + (cell[0].terminatesTLS == nil ? [.proxyTLS] : [])
     }
 
     /// The disk usage, in per cent, at which the cluster becomes read-only. It is nil if the limit is off.
@@ -407,7 +420,7 @@ public struct ClusterDocument: RegisterDocument {
                 primaryRegion: primaryRegion, leaseMilliseconds: lease.milliseconds,
                 durability: SyncQuorum(mode: synchronousMode, current: .init([])),
                 maximumLagOnFailover: maximumLagOnFailover, lineages: [], maximumTimeline: 0,
-                credentials: credentials)
+                credentials: credentials, schema: Self.currentSchema)
         ]
     }
 

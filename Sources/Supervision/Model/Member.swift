@@ -38,12 +38,9 @@ public struct Member: Hashable, Codable, Sendable {
     public var isLeaving = false
     /// How many times operators have requested that this member replace its data with a new clone.
     public var copiesAsked = 0
-    /// The fingerprint of the key in the member's certificate, or nil if the member has no certificate. A
-    /// Raft leader of an older release drops this field, and the member then reports it again to the next
-    /// leader.
+    /// The fingerprint of the key in the member's certificate, or nil if the member has no certificate.
     public var keyFingerprint: String?
-    /// The member's failure domain within its region, such as a rack. It is nil if none is set. A Raft leader
-    /// of an older release drops this field.
+    /// The member's failure domain within its region, such as a rack. It is nil if none is set.
     public var zone: String?
 
     public init(
@@ -64,7 +61,7 @@ public struct Member: Hashable, Codable, Sendable {
     }
 
     /// The tag that marks a proxy member, which runs only a proxy. Such a member is stored as a non-voting
-    /// witness with this tag, so that release 0.3 can decode the record. Operators cannot set this tag.
+    /// witness with this tag. Operators cannot set this tag.
     private static let proxyTag = "proxy-only"
 
     /// Whether the member runs only a proxy. A proxy member has neither data nor a vote, and no cluster
@@ -83,9 +80,8 @@ public struct Member: Hashable, Codable, Sendable {
     /// `nofailover` or `priority=0`.
     public var neverLeads: Bool { kind == .witness || tags.contains("nofailover") || priority == 0 }
 
-    /// Whether the member replays WAL with a delay. The tag `delay=` alone does not prove this, because an
-    /// agent of release 0.3 treats it as a mere label. An agent that implements the delay also adds the tag
-    /// `nosync`.
+    /// Whether the member replays WAL with a delay. The tag `delay=` alone does not prove this, because a
+    /// record that release 0.3 stored has it as a mere label. An agent that delays also adds `nosync`.
     var isDelayed: Bool { tags.contains("nosync") && tags.contains { $0.hasPrefix("delay=") } }
 
     public var isOfferedForClones: Bool { kind == .data && tags.contains("clonefrom") && !isDelayed }

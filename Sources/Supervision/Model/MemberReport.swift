@@ -58,8 +58,7 @@ public struct MemberReport: Hashable, Codable, Sendable {
     /// if there is nothing to report.
     public var reason: String?
     public var reasonCode: ReasonCode?
-    /// The name of the rule in the agent's decision table that made the latest decision. It is nil if the
-    /// agent does not report the rule.
+    /// The name of the rule in the agent's decision table that made the latest decision.
     public var rule: String?
     /// Whether the member is cloning its data directory at this moment. Nil means false.
     public var copying: Bool?
@@ -75,8 +74,7 @@ public struct MemberReport: Hashable, Codable, Sendable {
     /// The median duration of the latest writes to the WAL disk, in milliseconds. See
     /// `HealthReport.syncMilliseconds`.
     public var syncMilliseconds: Int64?
-    /// The member's recent checks of large packets. It is nil while nothing suggests that packets are lost,
-    /// and from an agent before release 0.6.
+    /// The member's recent checks of large packets. It is nil while nothing suggests that packets are lost.
     public var paths: [PathCheck]?
     /// Whether the member still keeps the old data directory that a clone has replaced. See
     /// `DiskUse.holdsReplacedData`.
@@ -85,7 +83,7 @@ public struct MemberReport: Hashable, Codable, Sendable {
     /// if no slot would be lost.
     public var unprotectedSlots: [String]?
     /// The revision of the primary's list of replication slots that the member has received, or 0 if it has
-    /// received no list. It is nil from an agent of release 0.2.
+    /// received no list.
     public var heardSlots: UInt64?
     /// Whether the member asks for permission to restart its Postgres, either to load its copies of the
     /// primary's logical slots or to release slots that Postgres has synchronized.
@@ -104,8 +102,7 @@ public struct MemberReport: Hashable, Codable, Sendable {
     /// The fault that the member's Postgres had when it was last the primary. It is nil unless the next
     /// primary may inherit the fault with the data and the clients.
     public var primaryFault: PrimaryFault?
-    /// The revision of the security settings (`Security`) that is in force on the member, or 0 if none is. It
-    /// is nil from an agent of release 0.2.
+    /// The revision of the security settings (`Security`) that is in force on the member, or 0 if none is.
     public var securityRevision: Int?
     /// Whether the member's Postgres presents an operator's TLS certificate instead of the built-in
     /// certificate. See `PostgresReport.showsOwnCertificate`.
@@ -115,13 +112,12 @@ public struct MemberReport: Hashable, Codable, Sendable {
     /// The member's progress in a major upgrade of Postgres. It is nil unless an upgrade has begun and is
     /// neither finished nor rolled back.
     public var upgrade: StandbyUpgradeProgress?
-    /// Whether the readiness checks have recently run against the member's running Postgres. It is nil from
-    /// an agent before release 0.4.
+    /// Whether the readiness checks have recently run against the member's running Postgres.
     public var isProven: Bool?
     /// The faults that the readiness checks have found on the member. It is nil if no check has failed.
     public var notReady: [ReadinessFault]?
     /// The properties of the data that must be equal on all members, such as the WAL segment size. It is nil
-    /// on a member without data, and from an agent before release 0.6.
+    /// on a member without data.
     public var properties: DataProperties?
     /// Whether the member's collations have failed their check, or must be checked again. See
     /// `PostgresReport.areCollationsUnchecked`.
@@ -133,9 +129,11 @@ public struct MemberReport: Hashable, Codable, Sendable {
     /// Whether this standby asks for permission to restart its Postgres, because a restart would make it pass
     /// the readiness checks.
     public var asksToRestart: Bool?
-    /// The hosts in the `standby_source` setting of a data member. If the member has no such setting, the
-    /// value is nil, or an empty list while the Raft leader has yet to record the cluster's former source.
+    /// The hosts in the `standby_source` setting of a data member. It is nil without that setting.
     public var sourceHosts: [SourceConnectionSettings.Host]?
+    /// The keys of the settings that the document's migration must leave alone, because this member knows
+    /// that an operator chose them. It is nil once the document is migrated, and from release 0.6.
+    var chosenSettings: [String]?
 
     /// Clears the WAL positions and `streaming` if the member's data has a system identifier other than
     /// `system`. Does nothing if `system` is nil.
@@ -189,7 +187,7 @@ public enum MemberRole: String, Hashable, Codable, Sendable {
     case replica = "replica"
     case witness = "witness"
     /// A member that runs only a proxy. This role appears only in the status output. In its own report a
-    /// proxy member uses `witness`, because release 0.3 cannot decode `proxy`.
+    /// proxy member uses `witness`.
     case proxy = "proxy"
     case none = "none"
 

@@ -88,28 +88,24 @@ public struct PrimaryAnnouncement: Hashable, Codable, Sendable {
     /// For how many milliseconds no commit has completed on a primary that accepts clients. It is nil while
     /// commits complete.
     var stalledMilliseconds: Int64?
-    /// The latest interruption of writes, for a minute after its end. It is nil at other times, and from an
-    /// agent before release 0.6.
+    /// The latest interruption of writes, for a minute after its end. It is nil at other times.
     var outage: RecordedOutage?
     /// The timeline of the primary's last checkpoint. A member can be rewound only after the primary has
     /// written a checkpoint on its own timeline.
     public var checkpointTimeline: Timeline?
     /// Whether the primary's replication slots and configuration are in place, even if clients may not
-    /// connect yet. It is nil from an older agent, which reports only `opened`.
+    /// connect yet. It is nil from a leader without a primary.
     public var isConfigured: Bool?
-    /// The members that have permission to clone the primary now. It is nil from an older agent that does not
-    /// grant such permissions.
+    /// The members that have permission to clone the primary now.
     public var copiers: [MemberID]?
-    /// The primary's logical replication slots. It is nil until the primary has first listed them, and from
-    /// an agent that does not send them.
+    /// The primary's logical replication slots. It is nil until the primary has first listed them.
     public var slots: SlotReport?
     /// The one member that may now restart its Postgres, either to load its copies of the primary's logical
     /// slots or to release slots that Postgres has synchronized.
     public var slotLoader: MemberID?
     /// The one standby that may now restart its Postgres in order to pass its readiness checks.
     public var restarter: MemberID?
-    /// The state of WAL archiving. It is nil while the primary does not archive WAL, and from an agent of
-    /// release 0.2.
+    /// The state of WAL archiving. It is nil while the primary does not archive WAL.
     public var archive: ArchiveStatus?
     /// The state of replication from the external source of a standby cluster. It is nil unless the leader
     /// replicates from such a source.
@@ -121,7 +117,7 @@ public struct PrimaryAnnouncement: Hashable, Codable, Sendable {
     /// message, which hands the leadership over.
     public var final: WALPosition?
     /// How long the old primary took to drain its sessions and to stop. It is sent when the leader gives up
-    /// its term in a switchover, and is nil from an agent of release 0.3 or older.
+    /// its term in a switchover.
     public var closing: SwitchoverPauseTimes?
     /// The Postgres system identifier to which the WAL positions in this message belong. It is nil in a
     /// cluster that has never begun a major upgrade, and so has had only one identifier.
@@ -131,7 +127,7 @@ public struct PrimaryAnnouncement: Hashable, Codable, Sendable {
     public var sequence: UInt64
 
     /// Whether standbys may stream from the primary and clone it.
-    var isWALSourceReady: Bool { isConfigured ?? opened }
+    var isWALSourceReady: Bool { isConfigured == true }
 
     public init(term: Term, sequence: UInt64) {
         self.term = term
@@ -211,12 +207,9 @@ public struct JoinRequest: Hashable, Codable, Sendable {
     /// The major version of Postgres on the joining node. It is nil from a witness, and from an agent that
     /// does not report the version.
     public var postgresMajor: Int?
-    /// Whether the joining agent supports the cluster's security settings (`Security`). It is nil from an
-    /// agent of release 0.2.
-    public var knowsSecurity: Bool?
-    /// Whether the joining agent supports standby clusters. It is nil from an agent before release 0.4, which
-    /// would wrongly promote a member of a standby cluster.
-    public var knowsSources: Bool?
+    /// A leader of release 0.6 refuses a request without these two fields.
+    var knowsSecurity: Bool? = true
+    var knowsSources: Bool? = true
 }
 
 public struct JoinAnswer: Hashable, Codable, Sendable {
@@ -240,7 +233,6 @@ public struct BootstrapGreeting: Hashable, Codable, Sendable {
     /// Whether the node would bootstrap a standby cluster, which replicates from an external source. Nil
     /// means false.
     public var hasSource: Bool?
-    /// Whether the node's agent supports the cluster's security settings (`Security`). It is nil from an
-    /// agent of release 0.2.
-    public var knowsSecurity: Bool?
+    /// A founder of release 0.6 ignores a greeting without this field.
+    var knowsSecurity: Bool? = true
 }

@@ -6,7 +6,7 @@ struct CascadeAssignment: Hashable, Codable, Sendable {
     var member: MemberID
     var source: MemberID
     /// The primary's timeline when the cascade was set up. The cascade applies only on this timeline, so a
-    /// promotion ends it even if the new leader runs an older release that does not know about cascades.
+    /// promotion ends it.
     var timeline: Timeline
 }
 

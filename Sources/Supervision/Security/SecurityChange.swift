@@ -50,7 +50,6 @@ extension Node {
     }
 
     private func refusal(to change: SecurityChange, _ document: ClusterDocument) -> CommandAnswer? {
-        if let answer = olderAgentRefusal(document) { return answer }
         switch change {
         case .access(let policy?)
         where policy.rules.utf8.count + policy.ident.utf8.count > AccessPolicy.mostBytes:
@@ -76,27 +75,6 @@ extension Node {
 
     private func laggards(_ members: [MemberID]) -> String {
         SecurityStatus.laggards(members.map(\.name), away: members.filter { !isReachable($0) }.map(\.name))
-    }
-
-    /// Returns a refusal if a member may be running an agent that is too old and would ignore a change, and
-    /// nil otherwise. A member that has sent no status report to this leader is suspected of that only if the
-    /// cluster has never had a security or backup configuration.
-    func olderAgentRefusal(_ document: ClusterDocument) -> CommandAnswer? {
-        for member in document.servers.map(\.id) where member != me {
-            guard let report = peers.report(of: member)?.report else {
-                if document.security != nil || document.backup != nil { continue }
-                return .tryAgain(
-                    "this change can't be made now: \(member) can't be reached, so it is unknown "
-                        + "whether its matriarchd is new enough for the change. Bring the member back, "
-                        + "or remove it if it is gone for good "
-                        + "(`matriarch member remove \(member)`)")
-            }
-            guard report.securityRevision == nil else { continue }
-            return .refused(
-                "\(member) runs matriarchd \(report.agentVersion), which is too old for this "
-                    + "change: first upgrade all members to \(settings.agentVersion)")
-        }
-        return nil
     }
 
     private func changed(_ document: ClusterDocument, by change: SecurityChange) -> ClusterDocument {

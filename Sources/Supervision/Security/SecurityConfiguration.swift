@@ -26,8 +26,8 @@ public struct SecurityConfiguration: Hashable, Codable, Sendable {
     /// Whether the setting `tls` is on. The leader changes the property `tls` one stage at a time until it
     /// matches this value.
     public var wantsTLS = false
-    /// A flag that only older releases of Matriarch read. It is kept for compatibility with them.
-    public var isTLSByDefault = false
+    /// Nothing reads this value, but release 0.6 can't decode a document without the key.
+    private var isTLSByDefault = false
     /// Additional host names and IP addresses that the server certificates must be valid for, besides the
     /// members' addresses.
     public var tlsNames: [String] = []
@@ -44,8 +44,7 @@ public struct SecurityConfiguration: Hashable, Codable, Sendable {
     /// when a cluster is bootstrapped.
     public var isolatesApplications = false
 
-    /// Creates the default configuration, with no access rules and with TLS off. With these values, a cluster
-    /// behaves as it does under Matriarch 0.2.
+    /// Creates the default configuration, with no access rules and with TLS off.
     public init(key: String) { keys = ClusterKeys(current: key) }
 
     /// Whether TLS counts as turned on. While a change of the setting `tls` is still going through its

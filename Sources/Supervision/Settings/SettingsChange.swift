@@ -74,6 +74,8 @@ extension Node {
         let next = document.changing(change, by: settings)
         let lines = next.differences(from: document)
         if lines.isEmpty, next.security == document.security {
+            // The value is stored all the same, so that the document's migration knows that it was chosen.
+            if !change.isOfPostgres, next != document { stepRaft(.propose(next)) }
             return CommandAnswer(
                 verdict: .accepted, lines: ["nothing was changed: the settings already have these values"])
         }
@@ -121,20 +123,17 @@ extension Node {
                     + "changed. Try again in a moment"
             }
         }
-        return change.onlyResetsPostgresSettings ? nil : absence(for: change, document)
+        return absence(for: change, document)
     }
 
     /// Returns a message that lists the absent members for which `change` must wait, or nil if there are
     /// none.
     ///
-    /// A member that has never sent a status report may run the previous release, which lacks the newest
-    /// settings. A longer lease must reach every member: after `matriarch quorum force`, a member that knows
-    /// only the shorter lease would not wait long enough for the old primary to stop writing.
+    /// A longer lease must reach every member: after `matriarch quorum force`, a member that knows only the
+    /// shorter lease would not wait long enough for the old primary to stop writing.
     private func absence(for change: SettingsChange, _ document: ClusterDocument) -> String? {
-        let isLonger = change.leaseMilliseconds.map { $0 > document.leaseMilliseconds } ?? false
-        let isNew = SharedSetting.allCases.map(\.definition)
-            .contains { $0.mayBeUnknownToMembers && $0.isChanged(change) }
-        guard isNew || change.leaseMilliseconds != nil else { return nil }
+        guard let lease = change.leaseMilliseconds else { return nil }
+        let isLonger = lease > document.leaseMilliseconds
         let absent = document.servers.map(\.id).filter { member in
             member != me && (peers.report(of: member) == nil || isLonger && !isReachable(member))
         }
@@ -245,7 +244,8 @@ extension ClusterDocument {
             }
     }
 
-    private func sharedDifferences(from old: ClusterDocument) -> [String] {
+    /// Returns a line for each cluster-wide Matriarch setting whose value differs from that in `old`.
+    func sharedDifferences(from old: ClusterDocument) -> [String] {
         SharedSetting.allCases.compactMap { setting in
             let (before, now) = (setting.definition.text(old), setting.definition.text(self))
             return before == now ? nil : "\(setting.key): \(before) → \(now)"

@@ -26,7 +26,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         switch self {
         case .leaseDuration:
             SharedSettingDefinition(
-                since: "0.2", field: \.leaseMilliseconds, value: { $0.leaseDuration.milliseconds },
+                field: \.leaseMilliseconds, value: { $0.leaseDuration.milliseconds },
                 store: { lease, document, _ in
                     document.wantedLeaseMilliseconds = lease == document.leaseMilliseconds ? nil : lease
                 },
@@ -38,25 +38,25 @@ public enum SharedSetting: String, CaseIterable, Sendable {
                 text: { "\($0.wantedLeaseMilliseconds ?? $0.leaseMilliseconds) ms" })
         case .leaseExpiry:
             SharedSettingDefinition(
-                since: "0.5", field: \.suspendsPrimary, value: { $0.leaseExpiry == .suspend },
+                field: \.suspendsPrimary, value: { $0.leaseExpiry == .suspend },
                 store: { suspends, document, _ in document.suspendsPrimary = suspends },
                 inForce: { $1.leaseExpiry = $0.suspendsPrimary ? .suspend : .stop }, pending: nil,
                 text: { $0.suspendsPrimary ? "suspend" : "stop" })
         case .synchronousMode:
             SharedSettingDefinition(
-                since: "0.2", field: \.mode, value: { SyncQuorum.Mode($0.synchronousMode) },
+                field: \.mode, value: { SyncQuorum.Mode($0.synchronousMode) },
                 store: { mode, document, leader in document = document.changing(mode, by: leader.member.id) },
                 inForce: { $1.synchronousMode = SynchronousMode($0.durability.mode) }, pending: nil,
                 text: { $0.durability.mode.rawValue })
         case .maximumLagOnFailover:
             SharedSettingDefinition(
-                since: "0.2", field: \.maximumLagOnFailover, value: { $0.maximumLagOnFailover },
+                field: \.maximumLagOnFailover, value: { $0.maximumLagOnFailover },
                 store: { lag, document, _ in document.maximumLagOnFailover = lag },
                 inForce: { $1.maximumLagOnFailover = $0.maximumLagOnFailover }, pending: nil,
                 text: { "\($0.maximumLagOnFailover) bytes" })
         case .maximumReplayTime:
             SharedSettingDefinition(
-                since: "0.5", field: \.maximumReplayMilliseconds,
+                field: \.maximumReplayMilliseconds,
                 value: { $0.maximumReplayTime?.milliseconds ?? 0 },
                 store: { time, document, _ in
                     document.maximumReplayTime = time == 0 ? nil : .milliseconds(time)
@@ -65,19 +65,16 @@ public enum SharedSetting: String, CaseIterable, Sendable {
                 text: { $0.maximumReplayTime.map { "\($0.milliseconds) ms" } ?? "off" })
         case .tls:
             SharedSettingDefinition(
-                since: "0.3", field: \.tls, value: { $0.tls == .on },
+                field: \.tls, value: { $0.tls == .on },
                 store: { isOn, document, leader in
-                    document.secure(freshKey: leader.freshKey) { security in
-                        security.wantsTLS = isOn
-                        security.isTLSByDefault = false
-                    }
+                    document.secure(freshKey: leader.freshKey) { $0.wantsTLS = isOn }
                 },
                 inForce: { $1.tls = $0.security?.isTLSInForce == true ? .on : .off },
                 pending: { $1.tls = $0.security?.wantsTLS == true ? .on : .off },
                 text: { $0.security?.wantsTLS == true ? "on" : "off" })
         case .tlsNames:
             SharedSettingDefinition(
-                since: "0.3", field: \.tlsNames, value: { $0.tlsNames },
+                field: \.tlsNames, value: { $0.tlsNames },
                 store: { names, document, leader in
                     document.secure(freshKey: leader.freshKey) { $0.tlsNames = names }
                 },
@@ -85,25 +82,25 @@ public enum SharedSetting: String, CaseIterable, Sendable {
                 text: { "'\($0.security?.tlsNames.joined(separator: ", ") ?? "")'" })
         case .tuning:
             SharedSettingDefinition(
-                since: "0.3", field: \.tuning, value: { $0.tuning == .auto },
+                field: \.tuning, value: { $0.tuning == .auto },
                 store: { isTuned, document, _ in document.isTuned = isTuned },
                 inForce: { $1.tuning = $0.isTuned ? .auto : .off }, pending: nil,
                 text: { $0.isTuned ? "auto" : "off" })
         case .diskReadOnlyAt:
             SharedSettingDefinition(
-                since: "0.3", field: \.diskReadOnlyAt, value: { $0.diskReadOnlyAt ?? 0 },
+                field: \.diskReadOnlyAt, value: { $0.diskReadOnlyAt ?? 0 },
                 store: { limit, document, _ in document.diskReadOnlyAt = limit == 0 ? nil : limit },
                 inForce: { $1.diskReadOnlyAt = $0.diskReadOnlyAt }, pending: nil,
                 text: { $0.diskReadOnlyAt.map { "\($0)%" } ?? "off" })
         case .proxySessions:
             SharedSettingDefinition(
-                since: "0.4", field: \.keepsSessions, value: { $0.proxySessions == .keep },
+                field: \.keepsSessions, value: { $0.proxySessions == .keep },
                 store: { keeps, document, _ in document.keepsSessions = keeps },
                 inForce: { $1.proxySessions = $0.keepsSessions ? .keep : .close }, pending: nil,
                 text: { $0.keepsSessions ? "keep" : "close" })
         case .proxyTLS:
             SharedSettingDefinition(
-                since: "0.6", field: \.terminatesTLS, value: { $0.proxyTLS == .terminate },
+                field: \.terminatesTLS, value: { $0.proxyTLS == .terminate },
                 store: { terminates, document, _ in document.terminatesTLS = terminates },
                 inForce: { $1.proxyTLS = $0.terminatesTLS ? .terminate : .passthrough }, pending: nil,
                 text: { $0.terminatesTLS ? "terminate" : "passthrough" })
@@ -118,9 +115,6 @@ public enum SharedSetting: String, CaseIterable, Sendable {
 public struct SharedSettingDefinition {
     public typealias Reader = (ClusterDocument, inout Configuration) -> Void
 
-    /// The first release that knows the setting. The leader of an earlier release would accept it and drop
-    /// it.
-    public let since: String
     /// Returns whether the request has a value for this setting.
     public let isChanged: (SettingsChange) -> Bool
     /// Puts the configuration's value into a request: one of `matriarch config`, or a new cluster's first.
@@ -140,12 +134,11 @@ public struct SharedSettingDefinition {
     ///   - value: converts the configuration's value to that field's type.
     ///   - store: writes the value into the cluster document.
     init<Value>(
-        since: String, field: WritableKeyPath<SettingsChange, Value?>,
+        field: WritableKeyPath<SettingsChange, Value?>,
         value: @escaping (Configuration) -> Value,
         store: @escaping (Value, inout ClusterDocument, NodeSettings) -> Void, inForce: @escaping Reader,
         pending: Reader?, text: @escaping (ClusterDocument) -> String
     ) {
-        self.since = since
         self.inForce = inForce
         self.pending = pending
         self.text = text
@@ -154,12 +147,6 @@ public struct SharedSettingDefinition {
         apply = { change, document, leader in
             if let new = change[keyPath: field] { store(new, &document, leader) }
         }
-    }
-
-    /// Whether a member that has never reported its release may be too old to know the setting. Such a member
-    /// is assumed to run at least release 0.4.
-    var mayBeUnknownToMembers: Bool {
-        [0, 4].lexicographicallyPrecedes(since.split(separator: ".").compactMap { Int($0) })
     }
 }
 

@@ -41,9 +41,9 @@ public struct LogicalSlot: Hashable, Codable, Sendable {
     /// On a standby: the state of this slot as the agent's copy of a slot on the primary. Nil for a slot that
     /// the agent does not manage.
     public var copy: SlotCopyState?
-    /// Whether the slot has the `two_phase` option; nil in reports from an agent of release 0.2.
+    /// Whether the slot has the `two_phase` option.
     public var isTwoPhase: Bool?
-    /// Whether the slot has the `failover` option; nil in reports from an agent of release 0.2.
+    /// Whether the slot has the `failover` option.
     public var isFailover: Bool?
     /// On a standby: whether the slot is marked as `synced`. Only Postgres's own slot synchronization can
     /// advance or drop a synced slot.
@@ -82,16 +82,15 @@ public struct SlotReport: Hashable, Codable, Sendable {
     /// On a primary: the `catalog_xmin` of each standby's physical slot.
     public var held: [RetainedCatalogXmin]
     public var logical: [LogicalSlot]
-    /// On a primary: the LSN at which its oldest remaining WAL begins; nil from an agent that does not report
-    /// this LSN.
+    /// On a primary: the LSN at which its oldest remaining WAL begins.
     public var oldestLog: LSN?
     /// On a standby: whether `sync_replication_slots` is on.
     public var syncsSlots: Bool?
     /// In a heartbeat: the version number of the slot list, which increases with each change of the list. A
     /// report without an `era` contains no slots, and only confirms that this version is still current.
     public var revision: UInt64?
-    /// In a heartbeat: the slots that have the `failover` option; nil if there are none. They are kept out of
-    /// `logical`, because agents of release 0.2 cannot keep copies of them.
+    /// In a heartbeat from release 0.6: the slots that have the `failover` option, which that release keeps
+    /// out of `logical`.
     public var failover: [LogicalSlot]?
     /// In a heartbeat: the names of the slots that standbys do not copy, because the primary has more than
     /// `PrimarySlotList.limit` slots. Nil if all slots are copied.

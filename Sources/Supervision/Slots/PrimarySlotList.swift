@@ -29,10 +29,6 @@ public struct PrimarySlotList: Hashable, Codable, Sendable {
         byName[copy.name].flatMap { $0.isSame(as: copy) ? $0 : nil }
     }
 
-    /// Whether `copy` is a failover slot and this list comes from an agent of release 0.2. That release does
-    /// not list failover slots, so their absence from the list does not mean that they were dropped.
-    func omits(_ copy: LogicalSlot) -> Bool { report.revision == nil && copy.isFailover == true }
-
     func without(_ names: [String]) -> PrimarySlotList {
         var list = self
         list.report.logical.removeAll { names.contains($0.name) }
@@ -45,7 +41,7 @@ public struct PrimarySlotList: Hashable, Codable, Sendable {
     /// position.
     public func care(atPromotionOf copies: [LogicalSlot]) -> SlotMaintenancePlan {
         var care = SlotMaintenancePlan([])
-        for copy in copies where copy.copy != nil && !omits(copy) {
+        for copy in copies where copy.copy != nil {
             guard let slot = original(of: copy), !copy.isLost else {
                 care.drop.append(copy.name)
                 continue
@@ -87,9 +83,7 @@ struct SlotListPublisher: Sendable {
         var next = found
         let carried = found.logical.prefix(PrimarySlotList.limit)
         let rest = found.logical.dropFirst(PrimarySlotList.limit).map(\.name)
-        next.logical = carried.filter { $0.isFailover != true }
-        let failover = carried.filter { $0.isFailover == true }
-        next.failover = failover.isEmpty ? nil : failover
+        next.logical = Array(carried)
         next.uncarried = rest.isEmpty ? nil : PrimarySlotList.abridged(rest)
         next.revision = revision
         if next == report { return }
@@ -133,8 +127,7 @@ extension Node {
                 || peers.report(of: member.id)?.report.heardSlots == whole.revision
         }
         guard isKnown else { return whole }
-        // The brief report has no `era`, so that an agent of release 0.2 ignores the report and does not
-        // mistake it for an empty slot list.
+        // The brief report has no `era`, which distinguishes it from an empty slot list.
         var brief = SlotReport(era: nil)
         (brief.revision, brief.oldestLog) = (whole.revision, whole.oldestLog)
         return brief
@@ -182,11 +175,9 @@ extension [LogicalSlot] {
 
 extension LogicalSlot {
     /// Whether this slot and `other` would decode the same changes from a given position on: their name,
-    /// database, plugin and options are equal. An unknown option counts as equal, because agents of release
-    /// 0.2 report no options.
+    /// database, plugin and options are equal.
     func isSame(as other: LogicalSlot) -> Bool {
-        func agree(_ a: Bool?, _ b: Bool?) -> Bool { a == nil || b == nil || a == b }
-        return name == other.name && database == other.database && plugin == other.plugin
-            && agree(isTwoPhase, other.isTwoPhase) && agree(isFailover, other.isFailover)
+        name == other.name && database == other.database && plugin == other.plugin
+            && isTwoPhase == other.isTwoPhase && isFailover == other.isFailover
     }
 }

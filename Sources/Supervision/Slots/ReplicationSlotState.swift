@@ -183,7 +183,7 @@ struct ReplicationSlotState: Sendable {
         let here = own.logical.byName
         let absent =
             theirs.report.logical.map(\.name).filter { here[$0] == nil }
-            + own.logical.filter { own.isStuck($0) && !theirs.omits($0) }.map(\.name)
+            + own.logical.filter { own.isStuck($0) }.map(\.name)
         let since = Dictionary(missing.map { ($0.slot, $0.since) }) { first, _ in first }
         missing = absent.map { MissingSlot(slot: $0, since: since[$0] ?? now) }
         fetched.removeAll { !absent.contains($0) }
@@ -220,8 +220,7 @@ struct ReplicationSlotState: Sendable {
         let usable = copies.filter {
             !$0.isLost && heard.original(of: $0) != nil && !replaced.contains($0.name)
         }.byName
-        obsolete = copies.filter { usable[$0.name] == nil && $0.isSynced != true && !heard.omits($0) }
-            .map(\.name)
+        obsolete = copies.filter { usable[$0.name] == nil && $0.isSynced != true }.map(\.name)
         let lacking = heard.report.logical.map(\.name).filter { name in
             guard let copy = usable[name] else { return true }
             return copy.copy?.provenIn != heard.report.era || own?.isStuck(copy) == true

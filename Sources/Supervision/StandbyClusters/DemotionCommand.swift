@@ -69,7 +69,6 @@ extension Node {
     private var sourceLookBegan: Instant { leadership?.source.last?.began ?? now }
 
     private func refusalToDemote(to login: SourceConnectionSettings, _ document: ClusterDocument) -> String? {
-        if let mixedVersions, !view.refusesWrites { return mixedVersions }
         if let phase = document.upgrade?.phase, phase.isUndecided || phase.keepsReserve || phase.holdsClients
         {
             return "an upgrade is under way: finish the upgrade first"

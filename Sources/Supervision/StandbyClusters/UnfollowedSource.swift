@@ -30,11 +30,6 @@ extension Rule {
 }
 
 extension ClusterDocument {
-    /// Whether this cluster was promoted by release 0.4, which did not record the hosts of the former source.
-    /// Such a cluster has no `founding` (the record of its bootstrap), which only a cluster that began as a
-    /// standby cluster lacks.
-    fileprivate var lacksFormerSource: Bool { founding == nil && source == nil && formerSource == nil }
-
     /// Whether a `standby_source` setting with these `hosts` must block writes. It must if the cluster
     /// neither follows a source nor is demoted, and one of the hosts is not recorded as the source from
     /// before its promotion.
@@ -45,13 +40,9 @@ extension ClusterDocument {
 }
 
 extension Node {
-    /// The hosts in this member's `standby_source`, for its report to the other members. Without that setting
-    /// the value is nil, or empty while the leader has yet to record the former source. It is always nil on a
-    /// witness.
-    var sourceHostsToTell: [SourceConnectionSettings.Host]? {
-        guard !view.isWitness else { return nil }
-        return settings.source?.hosts ?? (document?.lacksFormerSource == true ? [] : nil)
-    }
+    /// The hosts in this member's `standby_source`, for its report to the other members. It is nil without
+    /// that setting, and on a witness.
+    var sourceHostsToTell: [SourceConnectionSettings.Host]? { view.isWitness ? nil : settings.source?.hosts }
 
     /// The `standby_source` hosts that each data member has last reported, with nil for a member that has
     /// reported none.
@@ -85,15 +76,6 @@ extension Node {
                 document,
                 "the other site (\(hosts)) has not answered for 90 days. Unless standby_source names "
                     + "that site, this cluster no longer checks it for a split brain"
-            )
-        }
-        if document.lacksFormerSource {
-            guard namedSources.allSatisfy({ $0 != nil }) else { return nil }
-            document.formerSource = hostsToExempt()
-            return (
-                document,
-                "this cluster was promoted earlier, so a standby_source setting that is left over "
-                    + "from that time does not block its writes"
             )
         }
         guard let exempt = document.formerSource, !exempt.allSatisfy((settings.source?.hosts ?? []).contains),

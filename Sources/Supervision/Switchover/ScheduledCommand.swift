@@ -107,6 +107,6 @@ extension Node {
                     + "`matriarch \(other.kind.rawValue) --abort`"
             )
         }
-        return olderAgentRefusal(document)
+        return nil
     }
 }

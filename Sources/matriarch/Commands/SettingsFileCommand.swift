@@ -11,8 +11,7 @@ struct SettingsFileCommand: Subcommand {
         let changed: Bool
         let differences: [SettingsFile.SettingDifference]
         let lines: [String]
-        /// The names of the changed settings that need a restart of Postgres. It is nil if the agent is from
-        /// an earlier release that does not report them.
+        /// The names of the changed settings that need a restart of Postgres.
         let needsRestart: [String]?
 
         private enum CodingKeys: String, CodingKey {

@@ -105,11 +105,6 @@ final class AccessHandler: PeerService {
         }
         let wanted: AccessPolicy
         do { wanted = try proposal.policy(after: policy) } catch { return call.fail(.refused, "\(error)") }
-        // A member with a release before 0.4 would refuse all clients if the rules had host names. The
-        // versions are checked here, because an unreachable member can't reject the rules in the test.
-        if wanted.namesHosts, let refusal = node.status().refusal(of: "host names in rules", before: "0.4") {
-            return call.fail(.refused, refusal)
-        }
         testEverywhere(wanted) { trials in
             var outcome = Self.outcome(of: trials, proposal)
             guard outcome.verdict == .accepted else { return call.conclude(outcome) }

@@ -26,7 +26,7 @@ final class ChecksHandler: PeerService {
     override init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher) {
         super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.checks) { [unowned self] depth, reply in
-            own(CheckDepth(rawValue: depth) ?? .known) { reply(Self.regrouped($0, as: "unproven")) }
+            own(CheckDepth(rawValue: depth) ?? .known) { reply($0) }
         }
     }
 
@@ -50,14 +50,12 @@ final class ChecksHandler: PeerService {
         collect(from: node.status().members, .round, done)
     }
 
-    /// Moves the checks that could not be completed into `group`. Between agents they are sent in a separate
-    /// group, because release 0.4 treats every readiness check that has not passed as a failure.
-    private static func regrouped(_ checks: [MemberCheck], as group: String) -> [MemberCheck] {
-        checks.map { check in
-            var check = check
-            if check.isProven == false { check.group = group }
-            return check
-        }
+    /// Returns a check from another member with its proper group. Release 0.6 sends the readiness checks that
+    /// could not be completed in a group of their own.
+    private static func regrouped(_ check: MemberCheck) -> MemberCheck {
+        var check = check
+        if check.isProven == false { check.group = MemberCheck.readiness }
+        return check
     }
 
     private func collect(
@@ -70,7 +68,7 @@ final class ChecksHandler: PeerService {
         peers.askAll(asked.map { MemberID($0.name) }, PeerRequests.checks, depth.rawValue, within: timeout) {
             answers in
             let all = members.flatMap { answers[MemberID($0.name)] ?? Self.unasked($0) }
-            done(Self.regrouped(all, as: MemberCheck.readiness))
+            done(all.map(Self.regrouped))
         }
     }
 

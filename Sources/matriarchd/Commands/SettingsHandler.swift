@@ -12,7 +12,7 @@ struct SettingsProposal: Codable {
     var reset: [String]
     /// Whether the change sets a `synchronous_mode` in which commits wait for synchronous standbys.
     var isQuorum: Bool
-    /// The TLS setting and the access rules to test; nil if an agent of release 0.2 sent the proposal.
+    /// The TLS setting and the access rules to test.
     var tls: TLSChangeCheck?
     var leaseMilliseconds: Int64?
 
@@ -139,9 +139,6 @@ final class SettingsHandler: PeerService {
         var mistakes =
             SettingsHandler.overruling(of: change, in: node.document?.durability.mode).map { [$0] } ?? []
         if node.document?.backup != nil { mistakes += SettingsHandler.backupRefusals(to: change) }
-        mistakes += SharedSetting.allCases.filter { $0.definition.isChanged(change) }.compactMap {
-            node.status().refusal(of: $0.key, before: $0.definition.since)
-        }
         guard mistakes.isEmpty else {
             // The members test the change all the same, so that the operator learns of all mistakes at once.
             return testOnMembers(change, isDryRun: true) { answer in

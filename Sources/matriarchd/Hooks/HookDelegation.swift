@@ -37,9 +37,7 @@ final class HookDelegation: PeerService {
     /// Asks the reachable members one after the other, until the hook of one has accepted the call.
     func delegate(_ call: HookCall, timeout: Duration, _ done: @escaping (Bool) -> Void) {
         guard let question = DelegatedAlarmCall(call) else { return done(false) }
-        let able = node.status().members.filter {
-            $0.name != node.me.name && $0.reachable && !$0.isOlder(than: "0.6")
-        }
+        let able = node.status().members.filter { $0.name != node.me.name && $0.reachable }
         ask(able.map { MemberID($0.name) }[...], question, within: timeout * 2, done)
     }
 

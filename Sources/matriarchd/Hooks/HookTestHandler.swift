@@ -30,15 +30,10 @@ final class HookTestHandler: PeerService {
                 .notPermitted, "only root and the agent's user may run `matriarch alarms --test`")
         }
         let others = node.status().members.filter { $0.name != node.me.name }
-        let skipped = others.compactMap { member -> HookTestResult? in
-            let why =
-                !member.reachable
-                ? "it is unreachable" : member.isOlder(than: "0.6") ? "it runs a release before 0.6" : nil
-            return why.map {
-                HookTestResult(member.name, .notTested, "the hook was not tested, because \($0)")
-            }
+        let skipped = others.filter { !$0.reachable }.map {
+            HookTestResult($0.name, .notTested, "the hook was not tested, because it is unreachable")
         }
-        let asked = others.map(\.name).filter { name in !skipped.contains { $0.node == name } }
+        let asked = others.filter(\.reachable).map(\.name)
         peers.askAll(
             [node.me] + asked.map { MemberID($0) }, PeerRequests.hookTest, "", within: HookTestResult.timeout
         ) { answers in

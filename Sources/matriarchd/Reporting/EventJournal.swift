@@ -16,21 +16,25 @@ final class EventJournal {
     /// A callback that receives each new event, for `matriarch events --follow`.
     var onEvent: ((LoggedEvent) -> Void)?
     let path: String
+    /// The cluster-wide settings that were changed before the agent started, as far as the files reach back.
+    let changedSettings: [SharedSetting]
     private let worker: WorkerThread
 
     init(directory: String, loop: EventLoop) throws {
         path = "\(directory)/events.jsonl"
         worker = try WorkerThread(name: "events", loop: loop, capacity: 1024)
+        var stored: [LoggedEvent] = []
         for file in ["\(path).1", path] {
             guard Files.exists(file) else { continue }
             do throws(SystemError) {
                 let text = try Files.readText(file, limit: EventJournal.fileLimit * 2)
-                newest += text.split(separator: "\n").compactMap { line in
+                stored += text.split(separator: "\n").compactMap { line in
                     JSON.read(LoggedEvent.self, from: line.utf8)
                 }
             } catch { Log.warning("a part of the event history can't be read", [("error", "\(error)")]) }
         }
-        newest = EventJournal.bounded(newest)
+        changedSettings = SharedSetting.changed(inEvents: stored.filter { $0.isOf(.settings) }.map(\.text))
+        newest = EventJournal.bounded(stored)
     }
 
     private static func bounded(_ events: [LoggedEvent]) -> [LoggedEvent] {

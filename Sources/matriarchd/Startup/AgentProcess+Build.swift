@@ -27,6 +27,8 @@ extension AgentProcess {
             rotated: loaded.durable.hard.committed?.document.security?.secret)
         instance.secretMark = proof.secret.map { DataCopyOrigin.mark(ofSecret: $0.hexadecimal) }
         settings.member.keyFingerprint = proof.certificate?.keyFingerprint
+        let journal = try journal(loop)
+        settings.changedSettings = journal.changedSettings
         let nonce = SecureRandom.seed()
         let node = Node(
             settings: settings, durable: loaded.durable, promise: loaded.promise,
@@ -40,19 +42,14 @@ extension AgentProcess {
             loop.post { reference.agent?.feed(report.event) }
         }
         let poller = try poller(instance, loop, reference)
-        let writeProbe = try WriteProbe(instance: instance) { began, error in
-            loop.post {
-                reference.agent?.feed(.writeProbed(began, error: error))
-                if let began { reference.agent?.helpers.proxyHandler.committed(began: began) }
-            }
-        }
+        let writeProbe = try writeProbe(instance, loop, reference)
         let guardControl = GuardEndpoint(socketPath: keeper.socketPath, session: keeper.session)
         let health = try health(instance, guardControl, loop, reference)
         let executor = try PostgresExecutor(
             instance: instance, guardEndpoint: guardControl, loop: loop, poller: poller)
         let resolver = try resolver(loop)
         let agent = try Agent(
-            loop: loop, configuration: configuration, journal: try journal(loop),
+            loop: loop, configuration: configuration, journal: journal,
             publisher: try publisher(node, loop),
             network: try network(loop, resolver, proof, loaded.durable.instance, nonce, settings),
             guardKeeper: keeper, proxyLink: try proxyLink(loop, resolver), executor: executor,
@@ -89,6 +86,17 @@ extension AgentProcess {
             agent.feed(.guardReported(report))
         }
         keeper.onLost = { [unowned agent] in agent.feed(.guardLost) }
+    }
+
+    private func writeProbe(_ instance: PostgresInstance, _ loop: EventLoop, _ reference: AgentReference)
+        throws -> WriteProbe
+    {
+        try WriteProbe(instance: instance) { began, error in
+            loop.post {
+                reference.agent?.feed(.writeProbed(began, error: error))
+                if let began { reference.agent?.helpers.proxyHandler.committed(began: began) }
+            }
+        }
     }
 
     private func resolver(_ loop: EventLoop) throws -> Resolver {

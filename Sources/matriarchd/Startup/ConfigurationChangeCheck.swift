@@ -137,9 +137,6 @@ extension Configuration {
     /// restart of the whole node can change keep the values that the previous agent recorded.
     var besideRunningPostgres: Configuration {
         guard let recorded, case let kept = keepingNodeRestartSettings(recorded), kept != self,
-            // The record may be outdated, because an agent of release 0.4 restarts the node without updating
-            // it. So the recorded port must match the port in postmaster.pid.
-            PostmasterFile(in: recorded.dataDirectory)?.port == String(recorded.postgresPort),
             Postmaster.find(recorded.postgresInstance) != nil
         else { return self }
         return kept

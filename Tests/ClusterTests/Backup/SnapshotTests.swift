@@ -29,8 +29,6 @@ extension RealPostgres {
             }
             try story.begin(first, with: ofPrimary)
             #expect(try first.nodes[0].order("access", "show").output.contains("clerk"))
-            try first.nodes[0].order(
-                "access", "set", "--yes", first.nodes[0].dataDirectory + "/origin_hba.conf")
 
             let second = try story.newCluster(spares: 1)
             let ofStandby = try story.copy(story.standby, to: second.nodes[0], withState: true)

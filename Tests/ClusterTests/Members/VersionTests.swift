@@ -32,6 +32,31 @@ extension RealPostgres {
         }
 
         @Test(
+            "The document is migrated when the last member is upgraded, and chosen settings stay",
+            .enabled(if: previous != nil, hint))
+        func migration() throws {
+            let old = try Build(in: try #require(Self.previous))
+            let new = try Build(in: BuiltPrograms.directory)
+            let settings = Self.settings.merging(["proxy_tls": "passthrough"]) { $1 }
+            let cluster = try Cluster(Cluster.Options(settings: settings), programs: old.programs)
+            try Arena.trial(on: cluster, once: cluster.bearsALoss) { cluster, trial in
+                let upgrade = Upgrade(cluster: cluster, trial: trial)
+                let isMigrated = { cluster.nodes.contains { $0.log().contains("rule=migrate-document") } }
+                try cluster.nodes[0].order("config", "set", "lease_expiry=stop")
+                for node in cluster.nodes {
+                    #expect(!isMigrated())
+                    try upgrade.install(new, on: node)
+                }
+                try cluster.until("the document is migrated", within: Arena.timeout, isMigrated)
+                for node in cluster.nodes {
+                    let shown = try node.order("config", "show").output
+                    #expect(shown.contains(#/proxy_tls\W+passthrough/#), "\(shown)")
+                    #expect(shown.contains(#/lease_expiry\W+stop/#), "\(shown)")
+                }
+            }
+        }
+
+        @Test(
             "A proxy member joins a cluster of the last release, and gets no vote",
             .enabled(if: previous != nil, hint))
         func proxyMember() throws {

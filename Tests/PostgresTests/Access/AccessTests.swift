@@ -191,7 +191,7 @@ import Testing
                 #expect(try a.method(for: "bob", "postgres", from: blank) == "reject")
                 #expect(try a.method(for: "bob", "postgres", from: try a.alias(of: "192.0.2.1")) == "trust")
 
-                // An agent of release 0.3 leaves no file.
+                // A missing file is written again.
                 try a.perform(.configure(a.configuration(with: nil)))
                 try Files.removeDurably(ClientAddressClasses.file(a.postgres))
                 try a.perform(.configure(a.configuration(with: nil)))

@@ -78,14 +78,6 @@ import Testing
 
                 try b.perform(.clone(plan))
                 #expect(try Files.readText(automatic) == own)
-
-                // A rewind that release 0.2 did not finish leaves the source's there, and the own beside it.
-                try b.shell("mkdir ../data.wal; cp PG_VERSION *.conf pg_wal/0* ../data.wal")
-                try Files.replaceDurably(automatic, [])
-                try Files.replaceDurably(b.postgres.tornMarker, [])
-                try b.perform(.clone(plan))
-                #expect(try Files.readText(automatic) == own)
-                #expect(!Files.exists(b.postgres.keptDirectory))
             }
         }
     }

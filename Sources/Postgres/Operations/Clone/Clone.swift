@@ -43,15 +43,13 @@ struct Clone {
         if let programs = plan.programs { try change(to: programs) }
         try checkSource()
         let version = try DataDirectory.binaryVersion(instance)
-        let isNew =
-            try DataDirectory.isAbsent(instance) && !Files.isPresent(instance.keptDirectory + "/PG_VERSION")
+        let isNew = DataDirectory.isAbsent(instance)
         if !plan.source.usesSourceRole {
             try ClonePrerequisiteCheck(plan: plan, context: context, isFirstClone: isNew).wait(doing)
         }
         try context.cancellation.check(doing)
         // The diverged WAL is saved first, because making room for the clone may remove the old data.
         let isSaved = try saveDiverged()
-        try CloneConfigFileMerger(instance: instance).recoverKept()
         let previous = PreviousDataDirectory(instance: instance)
         try previous.finishMovingDataAside()
         try previous.setAsideIfKept()

@@ -71,22 +71,4 @@ struct CloneConfigFileMerger {
         try Files.syncDirectory(instance.dataDirectory)
         return aside
     }
-
-    /// Restores the configuration files that release 0.2 kept in `<data_directory>.wal` during a rewind or a
-    /// clone. If that operation was interrupted, the data directory has the source's configuration or is
-    /// missing, so the kept files are copied back.
-    func recoverKept() throws {
-        let kept = instance.keptDirectory
-        guard try Files.isPresent(kept + "/PG_VERSION") else { return }
-        if try DataDirectory.isAbsent(instance) || Files.isPresent(instance.tornMarker) {
-            try Files.replaceDurably(instance.tornMarker, [])
-            try Files.makeDirectory(instance.dataDirectory)
-            for name in try Files.list(kept) where WALNames.timeline(ofSegment: name) == nil {
-                if try Files.targetIfLink(instance.data(name)) != nil { continue }
-                try Files.replaceDurably(
-                    instance.data(name), try Files.readAll("\(kept)/\(name)", limit: 1 << 20))
-            }
-        }
-        try Files.removeTree(kept)
-    }
 }

@@ -43,7 +43,6 @@ struct Rewind {
         let begin: LSN
         do {
             try dryRun(fetcher())
-            try CloneConfigFileMerger(instance: instance).recoverKept()
             try target.prepare(keepingWALBefore: plan.divergence.fork.lsn, segmentBytes: control.segmentBytes)
             begin = try WALFetcher.position(of: plan.source, by: source)
             try context.cancellation.check(doing)

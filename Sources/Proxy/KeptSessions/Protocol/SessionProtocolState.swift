@@ -32,9 +32,6 @@ struct SessionProtocolState {
     /// their prepared statement. The parameters supply the setting's name, or say whether the change is local
     /// to the transaction.
     var namingStatements: [[UInt8]: Set<SettingCall>] = [:]
-    /// Whether the session was inherited from a proxy of release 0.4, which may have missed one of the
-    /// session's settings.
-    var mayHaveMissedSettings = false
     var login = FirstLogin()
     /// The body of the latest ParameterStatus message for each parameter, keyed by the parameter's name.
     var parameters: [[UInt8]: [UInt8]] = [:]

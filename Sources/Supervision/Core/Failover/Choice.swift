@@ -192,11 +192,8 @@ extension Node {
             return position == first.position || (canFetch && lack <= mostLack)
         }
         // The target of a switchover is preferred even if it is not ready, because its readiness was known
-        // when it was chosen. A target that lacks WAL is preferred only if it is this leader itself. If
-        // another leader chose it, a target that runs Matriarch 0.4 would hand the leadership back instead of
-        // fetching the WAL.
+        // when it was chosen.
         if let target = near.first(where: { $0.0 == document.switchover?.target }),
-            target.0 == first.member || target.0 == me,
             !hasMuchToReplay(target.0) || replayTime(of: target.0) <= raft.timings.lease
         {
             return target

@@ -1,8 +1,7 @@
 public import Consensus
 
 /// A question or an answer in a roll call, by which a rebooted member checks that no other member can still
-/// hold a lease. The value is attached to a `news` message, so an agent of Matriarch 0.2 ignores it and never
-/// answers.
+/// hold a lease. The value is attached to a `news` message.
 public struct RollCallMessage: Hashable, Codable, Sendable {
     /// The nonce that identifies the current start of the asking agent. An answer repeats the nonce, which
     /// proves that the answer was given after that start.

@@ -46,14 +46,6 @@ extension Node {
     /// has not been the primary since its agent started.
     public var leaseFinding: DiagnosticFinding? {
         guard renewals.gaps.count > 0, !isAlone, let lease = document?.lease else { return nil }
-        if isOpen, fence.suspends, fence.report?.suspensionEnd == nil {
-            return .advice(
-                "lease",
-                "this member's matriarch-guard is from an earlier release, and ignores lease_expiry = "
-                    + "suspend. If the primary's lease expires, it kills Postgres instead of suspending it",
-                remedy: "on that member, run `systemctl restart matriarchd`. The command switches over "
-                    + "to another member, and then restarts both the agent and matriarch-guard")
-        }
         let gaps = renewals.nearMisses.filter {
             $0.length > lease / 2 && now - $0.at < LeaseRenewalStats.memory
         }

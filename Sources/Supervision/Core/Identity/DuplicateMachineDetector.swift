@@ -20,7 +20,7 @@ public struct SenderConnectionInfo: Sendable {
 
 /// A notice that tells an agent that its machine is a duplicate: another agent with the same member name and
 /// state directory identifier answers at the member's recorded address. The notice is an optional field of a
-/// `news` message, so agents of Matriarch 0.5 ignore it.
+/// `news` message.
 public struct DuplicateMachineNotice: Hashable, Codable, Sendable {
     /// The nonce that identifies the agent process that was found to be the duplicate.
     public var nonce: BootNonce

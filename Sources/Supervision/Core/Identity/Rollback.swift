@@ -31,7 +31,7 @@ public struct RollbackNotice: Hashable, Codable, Sendable {
     public var reached: UInt64
     /// Whether the cluster has a Raft leader that can admit the rolled-back member again.
     public var isLed: Bool
-    /// The sender's Raft term; nil if the sender runs a release before 0.6.
+    /// The sender's Raft term. A notice without it is ignored.
     public var term: Term?
 }
 
@@ -114,9 +114,9 @@ extension Node {
     /// the message's generation (the range of terms that one `matriarch quorum force` starts), and that
     /// generation began after the rollback was detected. Forgotten votes do not matter in a new generation.
     private func isExcused(by message: Message<ClusterDocument>) -> Bool {
-        guard let verdict = rollback.verdict else { return false }
+        guard let term = rollback.verdict?.term else { return false }
         return raft.adoptsGeneration(of: message, isForsaken: isForsaken)
-            && Generation(of: verdict.term ?? raft.term) < Generation(of: message.term)
+            && Generation(of: term) < Generation(of: message.term)
     }
 
     /// Returns whether the given member is waiting to be admitted again because it was rolled back. For
@@ -170,7 +170,7 @@ extension Node {
     /// down, stops taking part in elections, and raises an alarm.
     private mutating func handleRollbackVerdict(_ verdict: RollbackNotice, from sender: Sender) {
         guard isMember(sender), verdict.nonce == nonce, verdict.reached > store.ledger.began,
-            Generation(of: verdict.term ?? raft.term) >= raft.generation
+            let term = verdict.term, Generation(of: term) >= raft.generation
         else { return }
         if rollback.isRolledBack { return rollback.accept(verdict) }
         stepRaft(.stepDown)

@@ -87,9 +87,6 @@ struct PeerTable: Sendable {
     mutating func heard(_ heard: ReceivedMemberReport) {
         var heard = heard
         heard.report.keepPositions(of: system)
-        heard.report.unfitCode = heard.report.unfitCode ?? heard.report.unfit.map(ReasonCode.init(released:))
-        heard.report.reasonCode =
-            heard.report.reasonCode ?? heard.report.reason.map(ReasonCode.init(released:))
         let index = index(of: heard.member)
         if index < reports.count, reports[index].member == heard.member {
             reports[index] = heard

@@ -11,8 +11,8 @@ extension StatusReport {
     private static let plannedOutageDelay = Duration.seconds(300)
     private static let sourceDelay = Duration.seconds(15)
 
-    /// The list of problems that every command and status page displays. An agent older than release 0.5
-    /// sends no list, so in that case the list is derived here from the rest of the status report.
+    /// The list of problems that every command and status page displays. If `problems` is not filled in, the
+    /// list is derived from the rest of the status report.
     public var problemList: [Problem] { problems ?? survey.folded() }
 
     /// Returns the problems of one member, including those that are listed as consequences of a problem of

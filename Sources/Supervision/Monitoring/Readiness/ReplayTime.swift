@@ -9,8 +9,7 @@ extension Node {
     /// The largest backlog, in bytes, that always counts as quick to replay. A rate measured on so little WAL
     /// is mostly noise.
     private static let briefBytes: UInt64 = 1 << 20
-    /// The replay rate, in bytes per second, that is assumed for a member that reports no estimate. For
-    /// example, agents of release 0.4 report none.
+    /// The replay rate, in bytes per second, that is assumed for a member that reports no estimate.
     private static let assumedRate = Double(16 << 20)
 
     private func replayReport(of member: MemberID) -> MemberReport? {

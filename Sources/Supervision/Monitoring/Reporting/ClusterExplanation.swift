@@ -81,8 +81,7 @@ public struct ClusterExplanation: Hashable, Codable, Sendable {
     public var blockages: [WriteBlocker]
     public var members: [PromotionEligibility]
     public var losses: [MemberLossForecast]
-    /// The predicted effect of losing each zone. It is nil when there is no primary, or when the explanation
-    /// comes from an agent older than release 0.4.
+    /// The predicted effect of losing each zone. It is nil when there is no primary.
     public var zoneLosses: [ZoneLossForecast]?
     /// The problems from `StatusReport.problems` that are alarms, which means that they need an operator.
     public var alarms: [Problem]?

@@ -45,6 +45,7 @@ extension Node {
         if yieldsToOtherSite { report.reason = seriousError ?? sourceRefusal }
         report.reasonCode = report.reason.map { isKeptBehind && $0 == postgresRefusal ? .keptBehind : .other }
         report.sourceHosts = sourceHostsToTell
+        if document?.needsMigration == true { report.chosenSettings = settings.chosenSettings }
         report.primaryFault = health.primaryFault
         report.rule = decision.rule
         report.walFreeBytes = health.report?.walFreeBytes

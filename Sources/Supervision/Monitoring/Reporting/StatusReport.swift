@@ -87,8 +87,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
             get { faults ?? [] }
             set { (faults, isReady) = (newValue, newValue.isEmpty) }
         }
-        /// The storage behind `notReady`. It is nil in a status that comes from an agent older than release
-        /// 0.4.
+        /// The storage behind `notReady`.
         private var faults: [ReadinessFault]? = []
         private var isReady: Bool? = true
 
@@ -168,8 +167,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
     public var document: Version?
     /// The reasons why clients cannot write, with their remedies; nil while the cluster is writable.
     public var blockages: [ClusterExplanation.WriteBlocker]?
-    /// The state of the cluster's security features, such as TLS. It is nil in a cluster that was created by
-    /// release 0.2, until an operator enables one of these features.
+    /// The state of the cluster's security features, such as TLS. It is nil while the document has none.
     public var security: SecurityStatus?
     /// The progress of WAL archiving; nil while WAL is not being archived.
     public var archive: ArchiveStatus?
@@ -188,8 +186,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
     public var diskReadOnlyAt: Int?
     /// The state of the current or last major upgrade of PostgreSQL; nil if the cluster has never had one.
     public var upgrade: UpgradeStatus?
-    /// The cluster's current problems; nil in a status from an agent older than release 0.5. Read
-    /// `problemList` instead, which also works for such a status.
+    /// The cluster's current problems. Read `problemList` instead, which also works while this is nil.
     public var problems: [Problem]?
 
     enum CodingKeys: String, CodingKey {

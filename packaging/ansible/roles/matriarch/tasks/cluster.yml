@@ -112,13 +112,11 @@
       ansible.builtin.command: matriarch status --json
       register: matriarch_waiting
       changed_when: false
-    # If the command or the agent is of an earlier release, needs_restart is missing and only the text has the answer.
     - name: Restart one member after the other
       vars:
         matriarch_answer: "{{ matriarch_applied.stdout | default('{}') | from_json }}"
       when: >-
-        (matriarch_answer.needs_restart | length > 0 if 'needs_restart' in matriarch_answer
-        else 'restart --rolling' in matriarch_applied.stdout | default(''))
+        matriarch_answer.needs_restart | default([], true) | length > 0
         or (matriarch_waiting.stdout | from_json).members | selectattr('pending_restart') | list | length > 0
       block:
         - name: Stop here unless every member is ready

@@ -53,21 +53,18 @@
   changed_when: false
   check_mode: false
 
-# Earlier releases refuse --json. This task is also the one that fails if a setting is wrong.
+# This task fails if a setting is wrong, and shows the error as text.
 - name: Check the new settings again without JSON
   ansible.builtin.command:
     cmd: matriarchd --check-config --config /dev/stdin
     stdin: "{{ lookup('ansible.builtin.template', 'matriarch.conf.j2') }}"
-  register: matriarch_checked_as_text
   when: matriarch_checked.rc | default(1) != 0
   changed_when: false
   check_mode: false
 
-# Only the output of earlier releases is searched for a phrase. Their wording can no longer change.
 - name: Note the settings that need a restart of the node
   ansible.builtin.set_fact:
-    matriarch_pending: "{{ (matriarch_checked.stdout | from_json).needs_node_restart if matriarch_checked.rc | default(1) == 0
-      else matriarch_checked_as_text.stdout_lines | select('search', 'needs a restart of the node') | list }}"
+    matriarch_pending: "{{ (matriarch_checked.stdout | from_json).needs_node_restart if matriarch_checked.rc | default(1) == 0 else [] }}"
 
 - name: Find out whether the agent runs, has read its file, and leads  # noqa: command-instead-of-module
   ansible.builtin.shell: |

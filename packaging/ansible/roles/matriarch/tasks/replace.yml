@@ -10,10 +10,6 @@
       case $log in
         *' agent_start=refused'* | *' agent_start=failed'*) break ;;
         *' agent_start=done'*) exit 0 ;;
-        # Earlier releases do not log the field agent_start.
-        *'the running agent continues'*) break ;;
-        *'matriarchd can'?'t start'*) break ;;
-        *'matriarchd '*' runs'*) exit 0 ;;
       esac
     done
     echo "$log" >&2
