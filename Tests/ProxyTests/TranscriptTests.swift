@@ -182,6 +182,20 @@ import Testing
         }
     }
 
+    /// In SJIS the second byte of ア looks like `A`, and that of ァ like `@`.
+    @Test(
+        arguments: [
+            ("set app.~A = 1", true), ("set ~@.b = 1", true), ("select set_config('a.~A', '', false)", true),
+            ("set app.b = '~A~@'", false), ("select ~A, ~@ from t", false),
+        ])
+    func aSettingWithAJapaneseNameEndsASessionInSJIS(statement: String, isEnded: Bool) {
+        let report = ProtocolMessage("S", [UInt8]("client_encoding\0SJIS\0")).bytes
+        let query = Self.query(statement).map { $0 == UInt8(ascii: "~") ? 0x83 : $0 }
+        for transcript in transcripts([], report, query) {
+            #expect(transcript.hazards.obstacle == (isEnded ? .computedSetting : nil))
+        }
+    }
+
     @Test func backslashesAreReadAsTheServerDoes() {
         let report = ProtocolMessage("S", [UInt8]("standard_conforming_strings\0off\0")).bytes
         for transcript in transcripts([], report, Self.query(#"select '\''; set a.b = 1"#)) {

@@ -67,7 +67,7 @@ extension KeptSession {
         if transcript.prepared.isIncomplete { return .tooLarge }
         if flow.isLoggedIn, !transcript.login.canBeRepeated { return .login }
         if keeper.rotations.haveBothGrown(since: rotations) { return .rotated }
-        if let obstacle = transcript.settings.hazards.obstacle { return obstacle }
+        if let obstacle = transcript.hazards.obstacle { return obstacle }
         return transcript.settings.isIncomplete ? .tooLarge : nil
     }
 

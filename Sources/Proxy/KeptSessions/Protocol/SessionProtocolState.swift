@@ -272,11 +272,20 @@ struct SessionProtocolState {
             // have misread them.
             if isChange, flow.unanswered > 1 { settings.hazards.insert(.unreadSQL) }
         } else if name == "client_encoding" {
-            scanner.lexer.hasAmbiguousBytes = ["SJIS", "SHIFT_JIS_2004", "BIG5", "GBK", "GB18030", "JOHAB"]
-                .contains(parameter(name))
-            if isChange, settings.names.joined().contains(where: { $0 >= 128 }) {
-                settings.hazards.insert(.computedName)
-            }
+            scanner.lexer.hasAmbiguousBytes = Self.ambiguousEncodings.contains(parameter(name))
+            if isChange, settings.hasNonASCIIName { settings.hazards.insert(.computedName) }
         }
+    }
+
+    /// The client encodings in which the second byte of a character can look like an ASCII character.
+    private static let ambiguousEncodings = [
+        "SJIS", "SHIFT_JIS_2004", "BIG5", "GBK", "UHC", "GB18030", "JOHAB",
+    ]
+
+    /// The session's hazards. In an ambiguous encoding a name with other than ASCII characters is one,
+    /// because the conversion to lower case may have changed those characters.
+    var hazards: SessionStateHazards {
+        let isNameUncertain = scanner.lexer.hasAmbiguousBytes && settings.hasNonASCIIName
+        return settings.hazards.union(isNameUncertain ? .computedName : [])
     }
 }

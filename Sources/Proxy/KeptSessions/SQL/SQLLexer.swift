@@ -21,7 +21,7 @@ struct SQLLexer: Sendable {
     /// Whether backslash escapes apply in all string literals, as they do when `standard_conforming_strings`
     /// is off.
     var escapesEverywhere = false
-    /// Whether the client's encoding has multibyte characters whose second byte can look like a backslash.
+    /// Whether the client's encoding has multibyte characters whose second byte can look like ASCII.
     var hasAmbiguousBytes = false
     /// The maximum length, in bytes, of a string literal that is stored in `text`.
     var stringLimit = 0
@@ -77,7 +77,10 @@ struct SQLLexer: Sendable {
         case .word where Self.isOfWord(byte) || sign == "$": keep(letter: byte)
         case .word where sign == "'" && text.count == 1 && text[0] == UInt8(ascii: "e"):
             beginString(withEscapes: true)
-        case .word: ended = .word
+        case .word:
+            // The byte may be the second half of a character, so the word may be a part of a setting's name.
+            if hasAmbiguousBytes, stringLimit > 0, byte >= 64, !previous.isASCII { isUncertain = true }
+            ended = .word
         case .parameter: if byte &- 48 < 10 { keep(letter: byte) } else { ended = .parameter }
         case .afterQuoted where sign != "\"": ended = .quotedWord
         case .afterString where sign != "'": ended = isExact ? .string : .unreadString

@@ -38,6 +38,8 @@ struct SettingNames: Equatable, Sendable {
     var isIncomplete = false
     var hazards: SessionStateHazards = []
 
+    var hasNonASCIIName: Bool { names.joined().contains { $0 >= 128 } }
+
     /// Records the setting `name` if it is a custom setting, or a hazard if the name is unusable and its
     /// value may last.
     ///
